@@ -439,17 +439,36 @@ impl Replica {
         &mut self,
         deltas: impl IntoIterator<Item = (Duration, impl Buf)>,
     ) -> Result<(), MergeError> {
-        let result =
-            deltas.into_iter().try_for_each(|(age, mut delta)| self.admit(&mut delta, age));
+        self.merge_delayed(deltas, Duration::ZERO).map(drop)
+    }
+
+    /// Merges like [`Replica::merge_aged`] deltas that may have been in transit for `delay`. Stops
+    /// before one with an item that may have expired meanwhile, and then returns `false`.
+    pub fn merge_delayed(
+        &mut self,
+        deltas: impl IntoIterator<Item = (Duration, impl Buf)>,
+        delay: Duration,
+    ) -> Result<bool, MergeError> {
+        let mut results = deltas.into_iter().map(|(age, mut it)| self.admit(&mut it, age, delay));
+        let result = results.find(|result| *result != Ok(true)).unwrap_or(Ok(true));
         self.report(Change::Removed);
         result
     }
 
-    fn admit(&mut self, delta: &mut dyn Buf, age: Duration) -> Result<(), MergeError> {
+    fn admit(
+        &mut self,
+        delta: &mut dyn Buf,
+        age: Duration,
+        delay: Duration,
+    ) -> Result<bool, MergeError> {
         let delta = delta::decode(self, delta, Source::Peer(age), None)?;
+        let is_stale = |it: &Arc<Item>| it.expires.is_some_and(|at| at <= self.now.instant + delay);
+        if !delay.is_zero() && delta.items.iter().any(is_stale) {
+            return Ok(false);
+        }
         self.check_size(&delta)?;
         self.apply(delta);
-        Ok(())
+        Ok(true)
     }
 
     fn check_size(&self, delta: &Delta) -> Result<(), MergeError> {

@@ -377,7 +377,7 @@ impl Machine {
     /// Returns the next message to send.
     pub fn poll_output(&mut self) -> Option<Output> {
         if self.outputs.is_empty() {
-            self.pauses.note_running(self.now());
+            self.pauses.note_running(self.now(), self.must_probe());
             self.start_audit();
             self.end_doubts();
             self.push();

@@ -18,7 +18,7 @@ pub(super) struct Pauses {
     /// The last jump, while only one peer has shown it. That peer's clock may have been set.
     unconfirmed: Option<(SocketAddr, i64, Instant)>,
     doubt: Option<Doubt>,
-    /// The last time at which the machine has run.
+    /// The last time at which the machine has run, unless it had no timer then.
     awake: Option<Instant>,
     /// The end and the length of the last long gap between two such times.
     sleep: Option<(Instant, Duration)>,
@@ -47,8 +47,10 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const BACKLOG: Duration = Duration::from_secs(2);
 
 impl Pauses {
-    pub(super) fn note_running(&mut self, now: Instant) {
-        let gap = now.since(self.awake.replace(now).unwrap_or(now));
+    /// Without a timer, a long gap is normal.
+    pub(super) fn note_running(&mut self, now: Instant, has_timer: bool) {
+        let gap = now.since(self.awake.unwrap_or(now));
+        self.awake = has_timer.then_some(now);
         if gap > MAX_DRIFT / 2 {
             self.sleep = Some((now, gap));
         }
@@ -57,7 +59,7 @@ impl Pauses {
     /// Returns a peer's present time, given the time in its message. A message that may have waited
     /// while this process was paused does not show that the own clock is ahead.
     pub(super) fn present_time(&mut self, now: Now, wall: u64) -> u64 {
-        self.note_running(now.instant);
+        self.note_running(now.instant, self.awake.is_some());
         let sleep = self.sleep.filter(|&(end, _)| now.instant.since(end) < BACKLOG);
         let age = sleep.map_or(0, |(_, length)| length.as_millis().try_into().unwrap_or(u64::MAX));
         now.wall.clamp(wall, wall.saturating_add(age))
@@ -79,8 +81,8 @@ impl Pauses {
 }
 
 impl Machine {
-    /// Checks the wall clock in a message. Returns `true` if the message seems seconds old.
-    pub(super) fn read_clock(&mut self, sender: Sender, wall: u64, digest: &Digest) -> bool {
+    /// Checks the wall clock in a message. Returns the age of the message if that seems to be seconds.
+    pub(super) fn read_clock(&mut self, sender: Sender, wall: u64, digest: &Digest) -> Duration {
         let change = self.has_transfers.then(|| self.change_of_clock(sender.0, wall)).flatten();
         match (change, self.pauses.unconfirmed) {
             (Some(jump @ JUMP..), _) => self.on_jump(sender.0, jump),
@@ -105,7 +107,7 @@ impl Machine {
             None if change.is_some() || !self.has_transfers => self.replica.trust_recent_writes(),
             Some(_) | None => {}
         }
-        change.is_some_and(|change| change <= -JUMP)
+        Duration::from_millis(change.filter(|&change| change <= -JUMP).map_or(0, i64::unsigned_abs))
     }
 
     /// Returns the milliseconds by which a peer's clock is ahead of its last reading, beyond any drift.

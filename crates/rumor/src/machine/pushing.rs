@@ -115,9 +115,10 @@ impl Machine {
 
     /// Returns `true` if this node or the sender of a push may have been reverted to a snapshot. The
     /// removals of one would then hit the entries that the other has under the same numbers.
-    pub(super) fn may_reuse(&self, is_late: bool, deltas: &[u8], has_ages: bool) -> bool {
+    pub(super) fn may_reuse(&self, delay: Duration, deltas: &[u8], has_ages: bool) -> bool {
         let overlaps = |all: Vec<_>| all.first().is_some_and(|&(_, it)| self.replica.overlaps(it));
-        self.pauses.is_in_doubt() || (is_late && unpack(deltas, has_ages).is_ok_and(overlaps))
+        self.pauses.is_in_doubt()
+            || (!delay.is_zero() && unpack(deltas, has_ages).is_ok_and(overlaps))
     }
 
     /// Refuses a push and the rest of its flight, so that the sender makes an offer.
@@ -131,11 +132,11 @@ impl Machine {
         &mut self,
         sender: Sender,
         (after, count): (u64, u64),
-        deltas: &[u8],
-        has_ages: bool,
+        deltas: (&[u8], bool),
+        delay: Duration,
     ) -> bool {
         let is_next = self.links.hear(sender) >= after;
-        let is_merged = is_next && self.merge_pushed(sender, deltas, has_ages);
+        let is_merged = is_next && self.merge_pushed(sender, deltas, delay);
         if is_merged {
             self.acknowledge(sender, count);
         } else {
@@ -145,22 +146,28 @@ impl Machine {
         is_merged
     }
 
-    /// Returns `true` if all deltas are merged.
-    fn merge_pushed(&mut self, sender: Sender, deltas: &[u8], has_ages: bool) -> bool {
+    /// Returns `true` if all deltas are merged. The `delay` may only mean that the sender's clock was
+    /// set back, so it shortens no TTL. If it matters, this node pulls instead.
+    fn merge_pushed(
+        &mut self,
+        sender: Sender,
+        (deltas, has_ages): (&[u8], bool),
+        delay: Duration,
+    ) -> bool {
         self.record(None);
         let before = self.replica.seen().count();
         let deltas = unpack(deltas, has_ages).map_err(Into::into);
-        let result = deltas.and_then(|deltas| self.replica.merge_aged(deltas));
+        let result = deltas.and_then(|deltas| self.replica.merge_delayed(deltas, delay));
         self.counters.deltas += 1;
         match result {
-            Ok(()) => {}
+            Ok(_) => {}
             Err(MergeError::TooLarge) => self.counters.too_large += 1,
             Err(_) => self.counters.invalid += 1,
         }
         if self.record(Some(sender)) {
             self.defer_save(self.replica.seen().count() - before);
         }
-        result.is_ok()
+        result == Ok(true)
     }
 
     pub(super) fn on_ack(&mut self, sender: Sender, count: u64) {

@@ -149,7 +149,7 @@ impl Machine {
         self.peers.received_from(peer, digest.count());
         self.hear(peer, kind, report);
         self.note_run(peer, Some(token));
-        let is_late = self.read_clock(sender, wall, &digest);
+        let delay = self.read_clock(sender, wall, &digest);
         let wall = self.pauses.present_time(self.replica.now(), wall);
         self.replica.compare_clock(self.token(peer), wall);
         self.replica.settle_downtime();
@@ -182,11 +182,11 @@ impl Machine {
             Kind::Ambiguous => self.on_ambiguous(peer, via, digest.clone()),
             Kind::Confirm(id) => self.on_confirm(sender, id),
             Kind::Held(id) => self.on_held(peer, id),
-            Kind::Push { deltas, has_ages, .. } if self.may_reuse(is_late, deltas, has_ages) => {
+            Kind::Push { deltas, has_ages, .. } if self.may_reuse(delay, deltas, has_ages) => {
                 self.refuse_push(sender);
             }
             Kind::Push { after, count, deltas, has_ages } => {
-                has_all |= self.on_push(sender, (after, count), deltas, has_ages)
+                has_all |= self.on_push(sender, (after, count), (deltas, has_ages), delay)
                     && count == digest.count();
             }
             Kind::Offer => is_offer = self.on_offer(sender, &digest, report),

@@ -127,6 +127,19 @@ fn a_packet_that_waited_for_a_paused_process_does_not_set_its_clock_back() {
 }
 
 #[test]
+fn the_first_write_after_an_idle_day_gets_the_time_of_the_peers() {
+    let mut pair = pair();
+    pair.iter_mut().for_each(Machine::assume_listed);
+    exchange(&mut pair);
+    pair.iter_mut().for_each(|machine| wait(machine, 24 * HOUR));
+    let now = pair[0].replica.now();
+    pair[0].replica.advance(Now::new(now.instant, now.wall + 3_600_000));
+    pair[0].replica.put("k", vec![1].into(), None).unwrap();
+    exchange(&mut pair);
+    assert_eq!(pair[1].replica.get("k").unwrap().stamp.millis(), now.wall);
+}
+
+#[test]
 fn the_search_waits_for_the_answers_of_slow_peers() {
     let mut machine = machine(1);
     Rtt::add(&mut machine.rtt, Duration::from_millis(500));

@@ -112,6 +112,42 @@ fn a_value_of_any_length_arrives_at_once() {
 }
 
 #[test]
+fn a_push_that_was_stuck_in_a_connection_brings_nothing_that_has_expired() {
+    for (ttl, arrives) in [(10, false), (60, true)] {
+        let mut cluster = Cluster::new(2);
+        cluster.put(0, "first", 1);
+        cluster.run(3 * IDLE);
+        let ttl = Some(Duration::from_secs(ttl));
+        cluster.machines[0].replica.put("key", vec![1; 5000].into(), ttl).unwrap();
+        let stuck = outputs(&mut cluster.machines[0]);
+        cluster.cut_off = Some(0);
+        cluster.run(Duration::from_secs(20));
+        for (_, bytes) in stuck.iter().filter_map(content) {
+            cluster.machines[1].handle_packet(address(0), bytes);
+        }
+        assert_eq!(cluster.machines[1].replica.get("key").is_some(), arrives);
+        cluster.cut_off = None;
+        let id = cluster.put(0, "later", 1);
+        cluster.run(3 * IDLE);
+        assert_eq!(cluster.holders(id), 2);
+    }
+}
+
+#[test]
+fn an_entry_from_a_peer_whose_clock_was_set_back_keeps_its_ttl() {
+    let mut cluster = Cluster::new(2);
+    cluster.put(0, "first", 1);
+    cluster.run(15 * IDLE);
+    let sender = &mut cluster.machines[0].replica;
+    sender.advance(Now::new(sender.now().instant, sender.now().wall - 20_000));
+    sender.put("key", vec![1].into(), Some(Duration::from_secs(10))).unwrap();
+    for seconds in [1, 8] {
+        cluster.run(Duration::from_secs(seconds));
+        assert!(cluster.machines[1].replica.get("key").is_some(), "{seconds}");
+    }
+}
+
+#[test]
 fn a_feed_to_a_silent_peer_does_not_wait_for_the_slowest_link() {
     for silent in 1..12 {
         let mut cluster = Cluster::new(12);
