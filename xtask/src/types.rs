@@ -8,9 +8,10 @@ use crate::shell::{root, run as shell, target_folder};
 use crate::{e2e, tools};
 
 /// The Python programs that have type annotations. Each new one belongs here.
-const PYTHON: [&str; 9] = [
+const PYTHON: [&str; 10] = [
     "bench/agents.py",
     "bench/glue.py",
+    "bench/replicas.py",
     "bench/serf.py",
     "crates/agent/tests/namespaces/name_server.py",
     "crates/agent/tests/namespaces/slow_link.py",
