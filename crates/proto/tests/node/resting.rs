@@ -88,7 +88,8 @@ fn a_node_that_loses_most_of_its_packets_withdraws() {
 
 #[test]
 fn the_others_learn_of_a_withdrawal_whose_first_packets_are_lost() {
-    for delivered in 15..35 {
+    let mut withdrawals = 0;
+    for delivered in 0..50 {
         let mut world = World::joined(8, &Config::lan());
         flap(&mut world);
         world.set_rule(|from, to, _| from != SICK && to != SICK);
@@ -105,8 +106,13 @@ fn the_others_learn_of_a_withdrawal_whose_first_packets_are_lost() {
                 *node == viewer && is_withdrawal
             })
         };
-        assert!((0..8).all(knows), "after {delivered} packets");
+        // The node withdraws only if its questions are among the delivered packets.
+        if withdrawals > 0 || rests(&world) > 0 {
+            withdrawals += 1;
+            assert!((0..8).all(knows), "after {delivered} packets");
+        }
     }
+    assert!((20..50).contains(&withdrawals), "{withdrawals}");
 }
 
 #[test]
