@@ -163,7 +163,7 @@ const ENCRYPTED: &str = "the peer seems to encrypt and this node has no key; if 
                          there; only if both belong to one cluster, give this node its key";
 
 const CIPHER: &str = "the peer encrypts with a cipher that this node does not accept; give all nodes \
-                      the same cipher setting, and note that Serf, memberlist and \
+                      the same --cipher, and note that Serf, memberlist and \
                       mingle before 0.3 know only aes-gcm";
 
 /// Returns what the operator can change; `None` if only the authors of the peer's program can help.
