@@ -122,7 +122,7 @@ codes! {
     Unavailable = "unavailable",
     /// The thread that runs the protocol does not respond.
     Unresponsive = "unresponsive",
-    /// The agent has seeds, but none has responded yet, and no member has joined it.
+    /// No seed has responded and no member has joined the agent, or another node has its name.
     NotJoined = "not_joined",
     /// A store is behind, because it is still being pulled or other agents have far more data than fits here.
     StoreBehind = "store_behind",
