@@ -320,6 +320,9 @@ impl Node {
                 self.accuse(about, incarnation, cause, via, Duration::ZERO);
                 self.share_doubt(about, incarnation);
                 self.schedule_suspicion(about);
+                if self.suspicions.len() > 1 {
+                    self.start_survey(Some(about));
+                }
             }
             Question::Clone { at, is_closed: true } => self.on_clone_closed(about, at),
             Question::Clone { is_closed: false, .. } | Question::Firewall | Question::Silent => {}

@@ -110,8 +110,13 @@ impl Node {
         let distance = |index| self.members.local().place().wrapping_sub(slot(index).place());
         // Without a member behind the list, every change matters.
         let range = if observed < before.len() { distance(observed - 1) } else { u32::MAX };
+        let watched = watched.min(observed);
+        if watched > self.observing.watched.max(1) {
+            // The nearer ones are suspects, and nobody else probes the member that they watched.
+            self.observing.probes = watched - 2;
+        }
         self.observing.members = before[..observed].to_vec();
-        self.observing.watched = watched.min(observed);
+        self.observing.watched = watched;
         self.observing.range = Some(range);
         self.keep_paths_to_observed();
     }
