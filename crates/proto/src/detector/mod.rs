@@ -153,17 +153,20 @@ pub(crate) fn decide(
         return when(suspicion.started + before, Step::Check);
     };
     let end = asked + timeout;
-    let is_proven = matches!(reason, WaitReason::Restart | WaitReason::SilentHost);
     if end < until {
-        Step::Reopen
-    } else if conditions.is_resting {
+        return Step::Reopen;
+    }
+    let is_doubted = of_host.is_some() && !case.is_host_confirmed;
+    let (due, reason) = if is_doubted { (end.max(usual.0), usual.1) } else { (end, reason) };
+    let is_proven = matches!(reason, WaitReason::Restart | WaitReason::SilentHost);
+    if conditions.is_resting {
         when(end, Step::Extend)
-    } else if of_host.is_some() && !case.is_host_confirmed {
-        // The connection times out just after the ping.
-        when(end, when(usual.0.min(end + timeout), Step::DoubtHost))
+    } else if is_doubted && end + timeout + timeout <= due {
+        // The connection times out just after the ping. Another check must fit before the deadline.
+        when(end + timeout, Step::DoubtHost)
     } else if case.is_own_word && conditions.is_unwell && !is_proven {
-        when(end, Step::RepeatAccusation)
+        when(due, Step::RepeatAccusation)
     } else {
-        when(end, Step::Declare(reason))
+        when(due, Step::Declare(reason))
     }
 }

@@ -83,6 +83,23 @@ fn config([pause, silence, grace]: [u32; 3]) -> Config {
     Config { pause_tolerance, silence_tolerance, restart_grace: time(grace), ..Config::lan() }
 }
 
+#[test]
+fn a_doubt_about_the_host_never_delays_the_usual_deadline() {
+    let conditions = Conditions {
+        load: Load::default(),
+        is_starved: false,
+        is_unwell: false,
+        is_resting: false,
+        suspects: 1,
+        live: 2,
+    };
+    let (host, is_host_confirmed, load_ends) = (Host::Refuses, false, [None; 2]);
+    let situation = Situation { host, is_host_confirmed, confirmations: 0, conditions, load_ends };
+    for grace in 740..=770 {
+        assert_eq!(situation.clone().verdict(&config([5, 760, grace])), 76 * SECOND, "{grace}");
+    }
+}
+
 proptest! {
     #[test]
     fn a_larger_tolerance_never_hastens_a_verdict(
