@@ -27,15 +27,20 @@ impl<const MOST: u32> TokenBucket<MOST> {
     /// added.
     #[must_use]
     pub(crate) fn take(&mut self, now: Instant, refill: Duration) -> bool {
+        let is_left = self.count(now, refill) > 0;
+        self.left = self.left.saturating_sub(1);
+        is_left
+    }
+
+    /// Returns the number of tokens.
+    pub(crate) fn count(&mut self, now: Instant, refill: Duration) -> u32 {
         while self.left < MOST && now.since(self.since) >= refill {
             (self.left, self.since) = (self.left + 1, self.since + refill);
         }
         if self.left == MOST {
             self.since = now;
         }
-        let is_left = self.left > 0;
-        self.left = self.left.saturating_sub(1);
-        is_left
+        self.left
     }
 
     /// Puts back a token.

@@ -13,6 +13,8 @@ use crate::{Counter, Via};
 /// The time after which a node may broadcast one more claim. With the size of the bucket this makes
 /// ten in the first second.
 const REFILL: Duration = Duration::from_millis(100);
+/// New tags leave so many broadcasts to verdicts and refutations, however often a client changes them.
+const RESERVED: u32 = 2;
 
 impl Node {
     /// Broadcasts a claim, unless there were too many. In a split, gossip is cheaper.
@@ -28,7 +30,7 @@ impl Node {
 
     pub(super) fn spread_meta(&mut self) {
         // The checks of services fail under load, and a broadcast for each would keep the load up.
-        if self.is_overloaded() {
+        if self.is_overloaded() || self.urgent_budget.count(self.now, REFILL) <= RESERVED {
             return;
         }
         let local = self.members.local().profile.clone();

@@ -160,6 +160,21 @@ fn an_overloaded_node_leaves_its_new_meta_to_gossip() {
 }
 
 #[test]
+fn a_flood_of_new_meta_leaves_room_to_broadcast_a_refutation() {
+    let mut world = with_score(0);
+    for round in 0..20 {
+        world.command(0, Command::SetMeta { request: RequestId(9), meta: &[round] });
+        world.command(0, Command::SpreadMeta);
+    }
+    let (before, incarnation) = (spreads_of_the_first(&world), world.nodes[0].local_incarnation());
+    let mut body = Vec::new();
+    let accusation = Suspect { incarnation, node: &name(0), from: &name(1) };
+    Message::Suspect(accusation).encode(&mut body);
+    world.inject(0, address(1), &body);
+    assert!(spreads_of_the_first(&world) > before);
+}
+
+#[test]
 fn an_overloaded_node_repeats_the_broadcasts_of_applications_but_no_claims() {
     let mut claim = Vec::new();
     let incarnation = Incarnation::FIRST;
