@@ -232,6 +232,18 @@ impl Node {
             return None;
         }
         let seq = self.inquire(key, Question::Hearsay { state, incarnation, via })?;
+        self.ping_with_hearsay(key, seq, state, incarnation);
+        Some(seq)
+    }
+
+    /// Pings a member, with the claim about it that a peer's view makes.
+    pub(super) fn ping_with_hearsay(
+        &mut self,
+        key: MemberKey,
+        seq: SeqNo,
+        state: State,
+        incarnation: Incarnation,
+    ) {
         // A member that may flap must not take the news of its death for a mere accusation.
         let may_rest =
             self.members.get(key).profile.versions().dialect() >= Some(opinions::DIALECT);
@@ -240,7 +252,6 @@ impl Node {
         } else {
             Intent::Inquiry { to: key, seq, accused_at: Some(incarnation) }
         });
-        Some(seq)
     }
 
     /// Pings a suspect one last time before it is declared dead.

@@ -8,7 +8,6 @@ use mingle_wire::{Dead, Incarnation, SeqNo, State};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use super::writing::Intent;
 use crate::detector::{self, Source, Standing, Trust};
 use crate::law::{Belief, Judgement, judge};
 use crate::members::MemberKey;
@@ -41,7 +40,7 @@ impl Node {
         detector::trust(source, standing, &self.config) == Trust::Check
     }
 
-    /// Pings the member, with an accusation that it can refute.
+    /// Pings the member, with a claim that it can refute.
     pub(super) fn hold_verdict(&mut self, key: MemberKey, dead: &Dead<'_>, via: Via) {
         let incarnation = dead.incarnation;
         if self.surprises.held.get(&key).is_some_and(|held| held.incarnation >= incarnation) {
@@ -53,11 +52,9 @@ impl Node {
         self.surprises.held.insert(key, Verdict { incarnation, by: dead.from.into(), via, ping });
         self.surprises.pings.insert(ping, key);
         self.timers.set(Timer::Inquiry(ping), self.now + self.config.probe_timeout);
-        self.intents.push_back(Intent::Inquiry {
-            to: key,
-            seq: ping,
-            accused_at: Some(incarnation),
-        });
+        // A view shows that the verdict has taken effect. A packet may be the word of one sick node.
+        let state = if matches!(via, Via::Stream(_)) { State::Dead } else { State::Suspect };
+        self.ping_with_hearsay(key, ping, state, incarnation);
     }
 
     /// Drops the verdict if this ack answers its ping, and returns whether it does.

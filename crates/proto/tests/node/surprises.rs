@@ -57,7 +57,15 @@ fn a_node_that_has_missed_the_verdict_about_its_suspect_learns_it_from_a_view() 
     assert_eq!([2, 7].map(|it| world.state(it, 1)), [Some(State::Dead), Some(State::Suspect)]);
     world.set_rule(|from, to, carrier| carrier == Carrier::Stream || (from != 7 && to != 7));
     world.join(7, 2);
-    world.run(600 * MS);
+    world.run(100 * MS);
+    body.clear();
+    Message::Dead(Dead { incarnation, node: &name(1), from: &name(7) }).encode(&mut body);
+    let is_told = world
+        .packets
+        .iter()
+        .any(|(_, from, to, packet)| (*from, *to) == (7, address(1)) && packet.ends_with(&body));
+    assert!(is_told, "an accusation would hide the death from flap damping");
+    world.run(500 * MS);
     assert_eq!(world.state(7, 1), Some(State::Dead));
     let cause = world.events.iter().find_map(|(_, at, event)| match event {
         Event::Member { change: Change::Failed, evidence, .. } if *at == 7 => Some(&evidence.cause),
