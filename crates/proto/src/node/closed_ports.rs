@@ -240,7 +240,7 @@ impl Node {
         }
         if !self.was_refused(key) {
             self.accept_refusal(key);
-            self.start_survey(Some(key));
+            self.start_survey(key);
         }
         true
     }

@@ -332,7 +332,7 @@ impl Node {
                 self.share_doubt(about, incarnation);
                 self.schedule_suspicion(about);
                 if self.suspicions.len() > 1 {
-                    self.start_survey(Some(about));
+                    self.start_survey(about);
                 }
             }
             Question::Clone { at, is_closed: true } => self.on_clone_closed(about, at),

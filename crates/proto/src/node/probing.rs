@@ -261,7 +261,7 @@ impl Node {
             self.counters.count(Counter::AccusationsWithheld);
         }
         if self.is_isolated() || probe.nacks < probe.nacks_expected {
-            self.start_survey(Some(probe.target));
+            self.start_survey(probe.target);
         }
         self.end_probe();
     }

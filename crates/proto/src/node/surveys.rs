@@ -149,7 +149,7 @@ impl Node {
     }
 
     /// Checks a sample of the members, unless a survey is running. `failed` has just failed a check.
-    pub(super) fn start_survey(&mut self, failed: Option<MemberKey>) {
+    pub(super) fn start_survey(&mut self, failed: MemberKey) {
         if self.surveys.running.is_some() || !self.may_survey() {
             return;
         }
@@ -157,7 +157,7 @@ impl Node {
         let is_recent = |at| self.now.since(at) < self.suspicion_bounds().min;
         if self.has_slow_members()
             && self.surveys.last_start.is_some_and(is_recent)
-            && !failed.is_some_and(|key| self.was_refused(key))
+            && !self.was_refused(failed)
         {
             return;
         }
@@ -165,7 +165,7 @@ impl Node {
         self.surveys.accused.retain(|key| self.suspicions.contains_key(key));
         self.surveys.firewalled.clear();
         let mut sample = Vec::new();
-        let pass = |key, _: &_| Some(key) != failed && !self.surveys.accused.contains(&key);
+        let pass = |key, _: &_| key != failed && !self.surveys.accused.contains(&key);
         self.members.pick(&mut self.rng, SAMPLED, pass, &mut sample);
         self.survey(Scope::Sample, sample);
     }
@@ -284,9 +284,6 @@ impl Node {
     fn finish_sample(&mut self, sample: &Survey) {
         if sample.shows_outage() && !self.are_surveys_paused() {
             self.survey_all(Scope::All);
-        } else if sample.has_response && self.is_isolated() {
-            // A probe has failed since these responses.
-            self.start_survey(None);
         }
     }
 
