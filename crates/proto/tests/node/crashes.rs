@@ -57,6 +57,15 @@ fn all_members_know_within_three_seconds_that_a_process_has_ended() {
 }
 
 #[test]
+fn a_member_whose_address_another_node_has_taken_is_found_as_quickly() {
+    let mut world = World::joined(5, &Config::lan());
+    let successor = Local::new("successor", address(1).into());
+    world.nodes[1] = Node::new(Config::lan(), successor, 1, world.now).unwrap();
+    let (took, port_closed) = run_until_death(&mut world, "n1");
+    assert!(took < 3 * SECOND && port_closed, "{took:?}");
+}
+
+#[test]
 fn a_silent_process_whose_machine_accepts_connections_gets_the_time_for_a_pause() {
     let mut world = World::joined(20, &Config::lan());
     world.up[1] = false;

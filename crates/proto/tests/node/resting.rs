@@ -140,6 +140,24 @@ fn an_accusation_that_a_stream_delivers_after_an_outage_hides_no_death() {
 }
 
 #[test]
+fn the_suspicions_of_an_outage_end_in_no_verdict_during_the_rest() {
+    let mut world = World::joined(8, &Config::lan());
+    flap(&mut world);
+    world.set_rule(|from, to, _| from != SICK && to != SICK);
+    world.run(15 * SECOND);
+    world.heal();
+    accuse(&mut world);
+    while world.nodes[SICK].rest().is_none() && !world.all_see_all() {
+        world.run(SECOND / 1000);
+    }
+    world.set_rule(|from, to, _| from != SICK && to != SICK);
+    world.run(50 * SECOND);
+    let states = Vec::from_iter((0..8).filter(|&of| of != SICK).map(|of| world.state(SICK, of)));
+    assert!(states.contains(&Some(State::Suspect)), "{states:?}");
+    assert!(!states.contains(&Some(State::Dead)), "{states:?}");
+}
+
+#[test]
 fn a_pause_that_is_longer_than_the_rest_does_not_end_it() {
     let mut world = resting();
     world.run_without(SICK, 90 * SECOND);
