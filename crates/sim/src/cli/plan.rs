@@ -7,9 +7,9 @@ use super::{Failure, deliver, duration, share, stop_on_interrupt, watched};
 
 /// Propose settings for a cluster, and show what they cost and risk.
 ///
-/// Simulates crashes with several probe intervals. Proposes the longest interval with which all
-/// members learn of a crash in time, because longer intervals cost less and cause fewer false
-/// alarms.
+/// Simulates machines that lose power, with several probe intervals. Proposes the longest interval
+/// with which all members learn of such a crash in time, because longer intervals cost less and
+/// cause fewer false alarms.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   mingle-sim plan --nodes 5000 --loss 0.5% --detect 5s
@@ -27,7 +27,7 @@ pub(super) struct Options {
     /// Median round-trip time between two members.
     #[arg(long, value_name = "TIME", default_value = "1ms", value_parser = rtt)]
     rtt: Duration,
-    /// Minimum number of crashes to simulate with each interval.
+    /// Minimum number of crashes to simulate with each interval, from 20.
     #[arg(long, value_name = "COUNT", default_value_t = 200, value_parser = clap::value_parser!(u32).range(20..=100_000))]
     crashes: u32,
     /// Number of worlds to run in parallel; one of 10,000 members takes 5 GiB [default: one per

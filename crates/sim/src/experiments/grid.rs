@@ -341,7 +341,7 @@ pub fn tables(rows: &[Row]) -> String {
     let mean = crashes.iter().map(|&it| libm::log(it)).sum::<f64>() / to_f64(crashes.len() as u64);
     let ratios = crashes.iter().copied().reduce(f64::max).map(|worst| {
         format!(
-            "ratio for crashes: {:.2} in the geometric mean, {worst:.2} at worst\n",
+            "ratio for crashes (process, machine): {:.2} in the geometric mean, {worst:.2} at worst\n",
             libm::exp(mean)
         )
     });

@@ -341,14 +341,14 @@ pub fn tables(question: &Question, plan: &Plan) -> String {
         }
         cells.push(format!("{:.1}", trial.packets));
         cells.push(format!("{:.0}", trial.bytes));
-        cells.push(format!("{} in {:.0} node-hours", trial.false_failures, trial.node_hours));
+        cells.push(format!("{} in {:.1} node-hours", trial.false_failures, trial.node_hours));
         cells.push(trial.false_suspicions.to_string());
         lines.push(cells);
     }
     text += &aligned(&lines);
     text += "\nPackets and bytes are what each member sends while nothing happens, with headers. Simulated with mingle's rules.\n\n";
     match plan.proposed.and_then(|place| plan.trials.get(place)) {
-        Some(trial) => propose(trial, &mut text),
+        Some(trial) => propose(trial, *nodes, &mut text),
         None => {
             let best = plan.trials.iter().filter_map(|trial| trial.all).map(|(_, most)| most);
             let best = best.min_by(f64::total_cmp);
@@ -362,7 +362,7 @@ pub fn tables(question: &Question, plan: &Plan) -> String {
     text
 }
 
-fn propose(trial: &Trial, text: &mut String) {
+fn propose(trial: &Trial, nodes: u32, text: &mut String) {
     let Settings { probe_interval, probe_timeout, gossip_interval, pause_tolerance } =
         trial.settings;
     let _ = writeln!(text, "Proposed settings for each agent:\n");
@@ -384,13 +384,13 @@ fn propose(trial: &Trial, text: &mut String) {
     );
     let _ = writeln!(
         text,
-        "While members lack CPU time, a paused member gets up to {} s times the decimal logarithm of the cluster size.",
-        (probe_interval * 24).as_secs()
+        "While members lack CPU time, a paused member gets up to {:.0} s.",
+        24.0 * probe_interval.as_secs_f64() * libm::log10(f64::from(nodes)).max(1.0)
     );
     if trial.false_failures == 0 {
         let _ = writeln!(
             text,
-            "In {:.0} node-hours, no member was declared dead that was up. With 95 % confidence, this happens less than once in {:.0} node-hours. Simulate more --crashes for a better bound.",
+            "In {:.1} node-hours, no member was declared dead that was up. With 95 % confidence, this happens less than once in {:.2} node-hours. Simulate more --crashes for a better bound.",
             trial.node_hours,
             1.0 / bound
         );
