@@ -51,7 +51,7 @@ pub struct WaitView {
     pub text: String,
     /// The time of the agent's verdict, if nothing changes.
     pub until: String,
-    /// The time to which load can postpone that verdict.
+    /// The time to which load can postpone that verdict. Pauses of the agent itself add to it.
     pub latest: String,
 }
 

@@ -100,7 +100,8 @@ fn headline(view: &WhyView, clock: &Clock<'_>) -> String {
     let wait = view.wait.as_ref().map(|wait| {
         let [until, latest] = [&wait.until, &wait.latest].map(|it| clock.time(it));
         format!(
-            "not dead yet, because {}: this agent waits until {until} UTC, and at most until {latest}\n",
+            "not dead yet, because {}: this agent waits until {until} UTC, or under load until {latest}\n\
+             (its own pauses add to that, and another member's verdict can come earlier)\n",
             printable(&wait.text)
         )
     });
@@ -153,7 +154,7 @@ fn evidence_text(evidence: &EvidenceView, change: &str) -> Option<String> {
                 .to_owned(),
         );
     }
-    if matches!(change, "suspected" | "failed" | "refuted") {
+    if matches!(change, "suspected" | "failed") {
         parts.push(match evidence.lag_ms {
             lag if lag > 0.0 => format!("this agent's timers were up to {} late", duration(lag)),
             _ => "this agent's timers were on time".to_owned(),

@@ -94,7 +94,8 @@ pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
     if let Some(change) = suspected {
         about_accusation(&change.evidence, others, &mut hints);
         let is_heard = why.member.as_ref().is_some_and(|member| member.rtt().is_some());
-        if change.evidence.last_ack.is_none() && !is_heard {
+        let is_probed = matches!(change.evidence.cause, Cause::ProbeFailed(_));
+        if is_probed && change.evidence.last_ack.is_none() && !is_heard {
             hints.push(
                 "The member has never responded to a ping from this agent. Check that firewalls \
                  let UDP through between the two machines, in both directions. With a transport \
@@ -114,6 +115,13 @@ pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
 const fn change(event: &Event) -> Option<&MemberChange> {
     match &event.kind {
         EventKind::Member(change) => Some(change),
+        _ => None,
+    }
+}
+
+const fn lateness(event: &Event) -> Option<Duration> {
+    match event.kind {
+        EventKind::Late { by } => Some(by),
         _ => None,
     }
 }
@@ -155,11 +163,7 @@ fn about_the_name(why: &Why, local: &str, hints: &mut Vec<String>) {
 /// Adds a hint if this agent was slow itself when it suspected the member.
 fn about_this_agent(why: &Why, verdicts: [Option<&MemberChange>; 2], hints: &mut Vec<String>) {
     let lags = verdicts.into_iter().flatten().map(|change| change.evidence.lag);
-    let late = |event: &Event| match event.kind {
-        EventKind::Late { by } => Some(by),
-        _ => None,
-    };
-    let worst = lags.chain(why.local_events.iter().filter_map(late)).max().unwrap_or_default();
+    let worst = lags.chain(why.local_events.iter().filter_map(lateness)).max().unwrap_or_default();
     if worst >= SLOW && verdicts.iter().any(Option::is_some) {
         hints.push(format!(
             "This agent's own timers were up to {worst:.1?} late, so it may have missed the \
@@ -350,9 +354,15 @@ fn about_habits(why: &Why, hints: &mut Vec<String>) {
     let refuted = recent(why).filter(is_refutation).count();
     if refuted > 0 {
         let times = if refuted == 1 { "once".to_owned() } else { format!("{refuted} times") };
+        let advice = match recent(why).filter_map(lateness).max() {
+            Some(by) => format!(
+                "It could not run for up to {by:.1?}: check whether it was paused or lacked CPU time."
+            ),
+            None => "Check its CPU load, and its network in both directions.".to_owned(),
+        };
         hints.push(format!(
             "Other members suspected this agent or declared it dead {times}, because its responses \
-             came late or not at all. Check its CPU load, and its network in both directions."
+             came late or not at all. {advice}"
         ));
     }
 }

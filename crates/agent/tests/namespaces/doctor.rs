@@ -320,3 +320,13 @@ fn why_names_the_deadline_of_a_suspect() {
          mingle why d --json | grep '"reason": "refutation"'
          mingle why a --json | grep '"wait": null'"#);
 }
+
+#[test]
+fn the_log_of_a_stalling_agent_names_the_lack_of_cpu_time() {
+    run(r#"others
+         for stall in 1 2 3; do
+           kill -STOP $(cat d.pid); sleep 2; kill -CONT $(cat d.pid)
+           until_it 'grep -c "this node could not run" d.log' "^[$stall-9]"
+         done
+         until_it 'cat d.log' 'this node lacks CPU time'"#);
+}

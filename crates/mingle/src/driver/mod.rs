@@ -109,6 +109,7 @@ struct Reported {
     /// The address of another node with this node's name, and whether members know only that node.
     conflicting_node: Option<(SocketAddr, bool)>,
     is_isolated: bool,
+    is_starved: bool,
     /// The version of the view whose neighbours the transport has.
     neighbours: Option<u64>,
     /// Members behind NAT.
@@ -217,7 +218,16 @@ impl Driver {
         let late = self.node.counters().get(Counter::LateWakeups);
         self.handle(now, Input::Timeout);
         if self.node.counters().get(Counter::LateWakeups) > late {
+            info!(?lag, "this node could not run, because it was paused or overloaded");
             self.record(EventKind::Late { by: lag });
+        }
+        let is_starved = self.node.is_starved();
+        match (std::mem::replace(&mut self.reported.is_starved, is_starved), is_starved) {
+            (false, true) => info!(
+                "this node lacks CPU time; check the load of its machine, its CPU limit and swapping"
+            ),
+            (true, false) => info!("this node has enough CPU time again"),
+            (false, false) | (true, true) => {}
         }
     }
 

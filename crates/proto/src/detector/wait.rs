@@ -63,8 +63,8 @@ impl fmt::Display for WaitReason {
             Self::Outage => "its host is unreachable, but the network may be the cause",
             Self::Refutation => "it may only be paused",
             Self::Confirmations => "too few members have confirmed the suspicion",
-            Self::OwnLoad => "this node lacks CPU time, so it may be slow too",
-            Self::SlowMembers => "other members have been slow, so it may be slow too",
+            Self::OwnLoad => "this node lacks CPU time, and the suspect may too",
+            Self::SlowMembers => "other members have been slow, and the suspect may be too",
             Self::Resting => "this node has withdrawn for flap damping, and declares nobody dead",
         })
     }
