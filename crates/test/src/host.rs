@@ -285,6 +285,13 @@ impl Disk {
         self.set(Condition::Healthy).await;
     }
 
+    /// Returns the time until the disk has finished the work that it has begun. Work that began on a
+    /// slow disk stays slow after [`mend`](Self::mend).
+    #[must_use]
+    pub fn backlog(&self) -> Duration {
+        self.0.hardware.drive().backlog()
+    }
+
     async fn set(&self, condition: Condition) {
         self.0.set_disk(condition);
         settle().await;

@@ -108,6 +108,10 @@ impl Drive {
         (self.now, self.wall_clock) = (now, wall_clock);
     }
 
+    pub(crate) const fn backlog(&self) -> Duration {
+        Duration::from_millis(self.busy_until.saturating_sub(self.now))
+    }
+
     pub(crate) fn crash(&mut self, crash: Crash) {
         let now = self.now;
         self.busy_until = now;

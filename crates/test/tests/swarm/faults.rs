@@ -176,7 +176,7 @@ pub(crate) async fn spoil_disk(
     spoil.await;
     length.await;
     slot.host.disk().mend().await;
-    site.bad_disks.end(host, site.now());
+    site.bad_disks.end(host, site.now() + slot.host.disk().backlog());
 }
 
 async fn split(site: &Site, victim: &Slot, how: Cut, length: Duration) {
