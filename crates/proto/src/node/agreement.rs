@@ -64,14 +64,17 @@ impl Node {
 
     /// Compares our view with the one that a member reported. If both nodes consider gossip
     /// finished and still disagree, one of them has missed a claim. Exchanging views fixes that.
-    pub(super) fn on_view_note(&mut self, key: MemberKey, note: ViewNote) {
+    ///
+    /// A node that `is_back` from an outage does not wait for gossip. It may have missed its own
+    /// death, which flap damping would never count if it first refuted a mere accusation.
+    pub(super) fn on_view_note(&mut self, key: MemberKey, note: ViewNote, is_back: bool) {
         let same = note.fingerprint == self.expected_fingerprint();
         self.members
             .note_reported_view(key, if same { ReportedView::Same } else { ReportedView::Other });
         let is_known = same && self.fingerprints_show_misses();
         self.broadcasts.note_known(is_known && self.config.rules.gossip == Gossip::Adaptive);
         self.matching_acks = if same { self.matching_acks.saturating_add(1) } else { 0 };
-        if !same && note.settled && self.is_settled() {
+        if !same && (is_back || note.settled && self.is_settled()) {
             self.counters.count(Counter::Disagreements);
             self.reconcile(key);
         }

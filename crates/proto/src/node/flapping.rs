@@ -98,7 +98,7 @@ impl Node {
     }
 
     /// Returns whether a whole suspicion may have passed since a member last answered this node.
-    fn is_out_of_touch(&self) -> bool {
+    pub(super) fn is_out_of_touch(&self) -> bool {
         self.flapping.in_touch.is_some_and(|at| self.now.since(at) >= self.suspicion_bounds().min)
     }
 

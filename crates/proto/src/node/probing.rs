@@ -118,9 +118,10 @@ impl Node {
         } else {
             self.on_indirect_answer(target, LinkKind::HelpersOnly);
         }
+        let is_back = self.is_out_of_touch() && !self.is_starved();
         self.succeed(&probe);
         if let Some(note) = note {
-            self.on_view_note(target, note);
+            self.on_view_note(target, note, is_back);
         } else if reports_view && from == place {
             self.on_missing_view_note(target);
         }
