@@ -170,7 +170,10 @@ impl Node {
     /// Lets the next probe tick connect again to a member that has announced itself. It may have been
     /// down at the last attempt.
     pub(super) fn forget_failed_path(&mut self, key: MemberKey) {
-        if !self.was_open(key) && !self.closed_ports.firewalled.contains(&key) {
+        if self.has_tried_path(key)
+            && !self.was_open(key)
+            && !self.closed_ports.firewalled.contains(&key)
+        {
             self.closed_ports.paths.remove(&key);
         }
     }
