@@ -148,10 +148,18 @@ impl Workload for Convergence {
 
     fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
         // Only an accident changes data that was synced, or reuses the number of a write.
-        for file in site.slots().iter().flat_map(|slot| slot.host.disk().files()) {
-            let name = file.to_str().unwrap();
-            let is_reported = name.contains("damaged") || name.contains("undecided");
-            assert!(!is_reported || name.contains(accidents::STORE), "{file:?} has no cause");
+        for slot in site.slots() {
+            let disk = slot.host.disk();
+            for file in disk.files() {
+                let name = file.to_str().unwrap();
+                let is_reported = name.contains("damaged") || name.contains("undecided");
+                assert!(
+                    !is_reported || name.contains(accidents::STORE),
+                    "{file:?} of {} has no cause: {:?}",
+                    slot.run().name(),
+                    String::from_utf8_lossy(&disk.read(&file).unwrap())
+                );
+            }
         }
         for member in site.fleets[0].members() {
             for status in member.node.replicas() {
