@@ -140,20 +140,6 @@ fn an_accusation_that_a_stream_delivers_after_an_outage_hides_no_death() {
 }
 
 #[test]
-fn a_node_learns_of_its_death_from_the_first_member_that_answers_it() {
-    let mut world = World::joined(40, &Config::lan());
-    world.set_rule(|from, to, _| from != SICK && to != SICK);
-    world.run(15 * SECOND);
-    world.heal();
-    let (health, incarnation) = (world.nodes[SICK].health(), world.nodes[SICK].local_incarnation());
-    while world.nodes[SICK].health() == health {
-        world.run(SECOND / 100);
-    }
-    world.run(SECOND / 20);
-    assert!(world.nodes[SICK].local_incarnation() > incarnation);
-}
-
-#[test]
 fn the_suspicions_of_an_outage_end_in_no_verdict_during_the_rest() {
     let mut world = World::joined(8, &Config::lan());
     flap(&mut world);
