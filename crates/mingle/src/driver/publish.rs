@@ -155,12 +155,12 @@ fn member_changed(
 fn refuted(shared: &Shared, at: SystemTime, incarnation: Incarnation, evidence: Arc<Evidence>) {
     let mut log_limit = lock(&shared.published.repetitions.refuted);
     if let Some(left_out) = may_log(shared, &mut log_limit, &shared.published.name, at) {
-        let Evidence { cause, via, .. } = &*evidence;
+        let Evidence { cause, via, lag, .. } = &*evidence;
         let why: &dyn Display =
             if cause.is_withdrawal() { &"its flap damping has ended" } else { cause };
         info!(
             target: TARGET,
-            incarnation = incarnation.get(), %why, %via, left_out, "refuted"
+            incarnation = incarnation.get(), %why, %via, ?lag, left_out, "refuted"
         );
     }
     drop(log_limit);
