@@ -323,10 +323,11 @@ fn why_names_the_deadline_of_a_suspect() {
 
 #[test]
 fn the_log_of_a_stalling_agent_names_the_lack_of_cpu_time() {
-    run(r#"others
-         for stall in 1 2 3; do
-           kill -STOP $(cat d.pid); sleep 2; kill -CONT $(cat d.pid)
-           until_it 'grep -c "this node could not run" d.log' "^[$stall-9]"
+    // A node notices only the part of a stall after its next timer, so not every stall counts.
+    run("others
+         for _ in $(seq 20); do
+           kill -STOP $(cat d.pid); sleep 3; kill -CONT $(cat d.pid); at d info
+           grep 'this node lacks CPU time' d.log && { grep 'this node could not run' d.log; exit; }
          done
-         until_it 'cat d.log' 'this node lacks CPU time'"#);
+         exit 1");
 }
