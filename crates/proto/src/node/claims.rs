@@ -228,6 +228,9 @@ impl Node {
         let belief = Belief { incarnation, state };
         self.members.set_belief(key, belief, self.now, &mut self.rng);
         self.duplicates.forget(key);
+        if state == State::Alive {
+            self.forget_failed_path(key);
+        }
         if !state.is_live() {
             self.forget_link(key);
         }

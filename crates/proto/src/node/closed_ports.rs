@@ -167,6 +167,17 @@ impl Node {
         self.closed_ports.paths.contains_key(&key)
     }
 
+    /// Lets the next probe tick connect again to a member that has announced itself. It may have been
+    /// down at the last attempt.
+    pub(super) fn forget_failed_path(&mut self, key: MemberKey) {
+        if self.has_tried_path(key)
+            && !self.was_open(key)
+            && !self.closed_ports.firewalled.contains(&key)
+        {
+            self.closed_ports.paths.remove(&key);
+        }
+    }
+
     pub(super) fn keep_paths_to_observed(&mut self) {
         let observed = self.observing.members();
         self.closed_ports.paths.retain(|key, _| observed.contains(key));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mingle_proto::{Config, Counter, Local};
-use mingle_wire::{State, Versions};
+use mingle_proto::{Config, Counter, Local, Node};
+use mingle_wire::{Incarnation, State, Versions};
 
 use crate::world::{World, address, count, name};
 
@@ -34,6 +34,27 @@ fn a_dead_machine_is_known_within_five_seconds_at_any_size() {
         assert!(took >= 3500 * MS && took < 4800 * MS, "{took:?} of {size}");
         assert!(early_verdicts(&world) > 0);
     }
+}
+
+#[test]
+fn that_holds_if_the_machine_was_restarting_when_an_observer_first_connected() {
+    let mut world = World::joined(4, &Config::lan());
+    let restart = |world: &mut World, node| {
+        let incarnation = Incarnation::new(100).unwrap();
+        let local = Local { incarnation, ..Local::new(name(node), address(node).into()) };
+        world.nodes[node] = Node::new(Config::lan(), local, 7, world.now).unwrap();
+        world.up[node] = true;
+        world.join(node, 0);
+    };
+    world.set_rule(|from, to, _| from != 1 && to != 1);
+    restart(&mut world, 2);
+    world.run(2 * SECOND);
+    world.heal();
+    restart(&mut world, 1);
+    world.run(20 * SECOND);
+    let before = early_verdicts(&world);
+    let took = time_to_death(&mut world, 1);
+    assert!(took < 4800 * MS && early_verdicts(&world) > before, "{took:?}");
 }
 
 #[test]
