@@ -255,11 +255,15 @@ impl Machine {
 
     /// Handles a transfer whose delta has been merged.
     pub(super) fn on_transferred(&mut self, transfer: &Transfer) {
-        let source = transfer.source.peer;
+        let awaited = self.transfers.iter().chain([transfer]).filter(|it| it.is_shared);
+        let awaited = Vec::from_iter(awaited.map(|it| it.source.peer));
         self.transfers.supersede(transfer, self.replica.seen(), self.now());
-        let tree_informs = self.has_chosen_tree && self.distances().is_in_other_zone(source);
-        if transfer.is_shared && !tree_informs {
-            self.to_inform.extend(self.closer_than(source));
+        // Nearby peers may wait for a transfer that this one has replaced.
+        for source in awaited {
+            let tree_informs = self.has_chosen_tree && self.distances().is_in_other_zone(source);
+            if self.transfers.get(source).is_none() && !tree_informs {
+                self.to_inform.extend(self.closer_than(source));
+            }
         }
     }
 }

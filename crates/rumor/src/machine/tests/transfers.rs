@@ -2,6 +2,8 @@
 
 use super::pushing::member;
 use super::*;
+use crate::pulls::Source;
+use crate::transfers::Terms;
 
 const STEP: Duration = Duration::from_millis(100);
 const SIZE: usize = 1_000_000;
@@ -151,4 +153,37 @@ fn a_download_from_a_removed_peer_does_not_delay_the_others() {
     download.speeds[0] = 0;
     download.machines[0].remove_peer(download.asked[0]);
     assert!(download.until("large") < 3);
+}
+
+#[test]
+fn peers_that_wait_for_a_download_learn_that_a_nearby_copy_has_replaced_it() {
+    let (waiter, near, far) = (1, 2, 3);
+    let mut machines = Download::new(&[]).machines;
+    let [new, peers @ ..] = &mut machines[..] else { unreachable!() };
+    for (peer, millis) in [(waiter, 1), (near, 1), (far, 50)] {
+        new.note_round_trip(address(peer), Duration::from_millis(millis));
+    }
+    let mut pull = |new: &mut Machine, from: usize| {
+        let peer = &mut peers[from - 1];
+        let (token, digest) = (peer.token(address(0)), peer.replica.seen().digest(LISTED));
+        let source = Source::new(address(from), token, digest, Via::Stream, new.now());
+        new.start_pull(source, Terms::default());
+        let request = outputs(new).into_iter().find(|it| matches!(it, Output::Transfer { .. }));
+        peer.handle_request(address(0), content(&request.unwrap()).unwrap().1).unwrap()
+    };
+    let tells_waiter = |new: &mut Machine, is_meant: fn(Kind<'_>) -> bool| {
+        let all = outputs(new);
+        let mut own = all.iter().filter_map(content).filter(|(to, _)| *to == address(waiter));
+        own.any(|(_, bytes)| is_meant(Message::decode(bytes, 0).unwrap().kind))
+    };
+    let slow = pull(new, far);
+    wait(new, IDLE);
+    new.handle_progress(address(far), 1000, Some(slow.len() as u64));
+    assert!(tells_waiter(new, |kind| matches!(kind, Kind::Fetching(_))));
+    let fast = pull(new, near);
+    // An announcement reaches only a few peers of a real cluster.
+    new.due.announcement = new.now() + HOUR;
+    new.handle_response(address(near), Some(&fast));
+    assert!(new.transfers.is_empty());
+    assert!(tells_waiter(new, |kind| kind == Kind::News));
 }
