@@ -39,6 +39,8 @@ pub(crate) struct Reading {
     pub(crate) confirmed: Instant,
     /// The time of the first message since then.
     pub(crate) late_since: Option<Instant>,
+    /// `true` while it rests on one message, whose delay may have been long.
+    pub(crate) is_single: bool,
 }
 
 /// The messages that a peer understands.

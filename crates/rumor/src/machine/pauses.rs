@@ -115,12 +115,14 @@ impl Machine {
         let now = self.now();
         let own = (now.as_nanos() / 1_000_000).cast_signed().saturating_add(self.pauses.missed);
         let offset = Now::new(now, wall).wall.cast_signed().saturating_sub(own);
-        let fresh = Reading { offset, confirmed: now, late_since: None };
+        let fresh = Reading { offset, confirmed: now, late_since: None, is_single: false };
         let slot = &mut self.directory.get_mut(&peer)?.clock;
+        slot.take_if(|it| it.is_single && offset.saturating_sub(it.offset) >= JUMP);
         let Some(reading) = slot else {
-            *slot = Some(fresh);
+            *slot = Some(Reading { is_single: true, ..fresh });
             return None;
         };
+        reading.is_single = false;
         let drift = i64::try_from(now.since(reading.confirmed).as_secs() / DRIFT.as_secs()).ok()?;
         let change = offset.saturating_sub(reading.offset);
         let change = change.signum() * change.saturating_abs().saturating_sub(drift).max(0);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mingle_reconcile::{Change, Item};
 
-use super::pushing::Cluster;
+use super::pushing::{Cluster, member};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -213,6 +213,23 @@ fn a_peer_whose_clock_is_set_makes_no_time_uncertain() {
     for _ in 0..600 {
         cluster.run(SECOND / 10);
         assert!(cluster.machines.iter().all(|machine| machine.replica.guesses() == 0));
+    }
+}
+
+#[test]
+fn a_first_message_that_was_slow_is_no_sign_of_a_revert() {
+    let mut cluster = cluster(2);
+    put(&mut cluster, "key", "1");
+    let mut peer = member(1, 2, 7);
+    let [node, ..] = &mut cluster.machines[..] else { unreachable!() };
+    node.remove_peer(address(1));
+    node.add_peer_in_zone(address(1), None);
+    for delay in [3 * SECOND, Duration::ZERO] {
+        peer.replica.advance(node.replica.now());
+        let probe = peer.encode_probe(address(0), Via::Packet);
+        wait(node, delay);
+        node.handle_packet(address(1), &probe);
+        assert!(!node.pauses.is_in_doubt());
     }
 }
 
