@@ -115,9 +115,11 @@ impl<T: 'static> Host<T> {
         output
     }
 
-    /// Returns `true` if the program has an output, and the condition holds for that.
+    /// Returns `true` if the program has an output, and the condition holds for that. The condition reads the
+    /// host's monotonic clock, because the instants of different processes are not comparable.
     pub fn is(&self, condition: impl FnOnce(&T) -> bool) -> bool {
-        self.try_output().is_some_and(|output| condition(&output))
+        let running = self.computer.process().zip(self.try_output());
+        running.is_some_and(|(process, output)| process.with_clock(|| condition(&output)))
     }
 
     fn try_output(&self) -> Option<Rc<T>> {

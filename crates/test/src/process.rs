@@ -77,6 +77,12 @@ impl Process {
         self.executor().0.spawn_local(task)
     }
 
+    /// Calls a function with this process's clock, which is already at the time of its next step.
+    pub(crate) fn with_clock<T>(&self, read: impl FnOnce() -> T) -> T {
+        let _runtime = self.executor().1.enter();
+        read()
+    }
+
     /// Returns the number of tasks from `tokio::spawn`.
     pub(crate) fn tasks(&self) -> usize {
         self.executor().1.metrics().num_alive_tasks()

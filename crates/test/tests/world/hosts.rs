@@ -33,6 +33,16 @@ fn timers_of_all_hosts_fire_exactly_and_in_order() {
 }
 
 #[test]
+fn a_condition_reads_the_clock_of_its_host() {
+    for_seeds_exactly(0..1, |world| async move {
+        let host = world.hosts(1, async |_| io::Result::Ok(Instant::now())).remove(0);
+        world.sleep(SECOND).await;
+        // The test's own clock differs by the real time between the starts of both.
+        assert!(host.is(|began| began.elapsed().subsec_nanos() % 1_000_000 == 0));
+    });
+}
+
+#[test]
 fn a_pause_stops_tasks_but_no_clock() {
     for_seeds_exactly(0..1, |world| async move {
         let host = world.hosts(1, async |host| io::Result::Ok((host, Instant::now()))).remove(0);
