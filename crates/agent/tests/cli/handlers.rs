@@ -145,12 +145,18 @@ fn a_stop_logs_what_it_drops_and_kills() {
             agent.wait_for_log("left the cluster");
             agent.signal("-INT");
         }
-        let line = agent.wait_for_log("events were dropped because the agent stops");
-        assert!(line.contains("events=2") && line.contains("user:two, user:three"), "{line}");
-        if !is_repeated {
-            assert!(
-                agent.wait_for_log("killed because the agent is stopping").contains("user:one")
-            );
+        // Two tasks write these lines, in any order.
+        let (mut has_dropped, mut has_killed) = (false, false);
+        while !(has_dropped && (has_killed || is_repeated)) {
+            let line = agent.wait_for_log("because the agent");
+            if line.contains("events were dropped because the agent stops") {
+                assert!(line.contains("events=2"), "{line}");
+                assert!(line.contains("user:two, user:three"), "{line}");
+                has_dropped = true;
+            } else if line.contains("killed because the agent is stopping") {
+                assert!(line.contains("user:one"), "{line}");
+                has_killed = true;
+            }
         }
         assert_eq!(agent.exit_code(), Some(if is_repeated { 130 } else { 0 }));
         wait("the handler has ended", || !runs(&id));
