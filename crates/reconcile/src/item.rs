@@ -3,7 +3,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mingle_proto::Instant;
 
-use crate::{Id, Stamp, mix};
+use crate::{Id, Stamp, Writer, mix};
 
 /// An entry of a map, or a message if it has no key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +37,14 @@ impl Item {
     pub(crate) fn checksum(&self) -> u64 {
         let [key, value] = [self.key.as_bytes(), &self.value].map(crc32fast::hash).map(u64::from);
         mix(mix(self.id.hash() ^ self.stamp.0) ^ (key << 32 | value))
+    }
+
+    /// Returns an id that a message shares with each copy that a repair has published again. No write
+    /// has this id. Files contain it, so it never changes.
+    #[must_use]
+    pub fn alias(&self) -> Id {
+        let origin = self.id.writer.family() | u64::from(crc32fast::hash(&self.value));
+        Writer(mix(mix(self.stamp.0) ^ origin)).at(1)
     }
 
     pub(crate) const fn size_of(key: &str, value: &[u8]) -> usize {

@@ -1,4 +1,4 @@
-//! The items of a replica, with indexes by number, key and expiry.
+//! The items of a replica, with indexes by number, key, alias and expiry.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use mingle_proto::Instant;
 
-use crate::{Id, Item};
+use crate::{Id, Item, Writer};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Items {
     by_id: BTreeMap<Id, Arc<Item>>,
     by_key: BTreeMap<Arc<str>, Values>,
+    /// Only messages.
+    by_alias: BTreeSet<(Writer, Id)>,
     by_expiry: BTreeSet<(Instant, Id)>,
     bytes: usize,
     /// See [`Replica::content`](crate::Replica::content).
@@ -100,6 +102,11 @@ impl Items {
         from.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, values)| &values[..])
     }
 
+    pub(crate) fn with_alias(&self, alias: Id) -> impl Iterator<Item = Id> {
+        let from = self.by_alias.range((alias.writer, Id::MIN)..);
+        from.take_while(move |(other, _)| *other == alias.writer).map(|&(_, id)| id)
+    }
+
     pub(crate) fn first_to_expire(&self) -> Option<&Item> {
         self.by_expiry.first().map(|(_, id)| &*self.by_id[id])
     }
@@ -108,6 +115,7 @@ impl Items {
     pub(crate) fn insert(&mut self, item: Arc<Item>) -> u64 {
         let checksum = self.toggle(&item);
         self.bytes += item.size();
+        self.by_alias.extend(item.key.is_empty().then(|| (item.alias().writer, item.id)));
         self.by_expiry.extend(item.expires.map(|at| (at, item.id)));
         self.change(&item.key, |values| {
             let place = values.partition_point(|it| (it.stamp, it.id) < (item.stamp, item.id));
@@ -127,6 +135,9 @@ impl Items {
         let item = self.by_id.remove(&id)?;
         self.bytes -= item.size();
         self.toggle(&item);
+        if item.key.is_empty() {
+            self.by_alias.remove(&(item.alias().writer, id));
+        }
         if let Some(at) = item.expires {
             self.by_expiry.remove(&(at, id));
         }

@@ -13,6 +13,7 @@ pub const MAX_WRITERS: usize = 1 << 21;
 pub(crate) const MAX_NUMBER: u64 = 1 << 44;
 /// The most writes of all writers. Own writes beyond it cannot make the count overflow.
 pub(crate) const MAX_COUNT: u64 = 1 << 63;
+const FAMILY: u64 = u64::MAX << 40;
 
 /// A random number for one sequence of writes.
 ///
@@ -36,6 +37,16 @@ impl Writer {
     #[must_use]
     pub const fn at(self, number: u64) -> Id {
         Id { writer: self, number }
+    }
+
+    /// Returns the bits that it shares with each writer that repeats its messages after a repair.
+    pub(crate) const fn family(self) -> u64 {
+        self.0 & FAMILY
+    }
+
+    /// Returns another writer of the same family.
+    pub(crate) const fn relative(self, random: u64) -> Self {
+        Self(self.family() | (random & !FAMILY))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mingle_reconcile::{Id, Item, Replica, Writer};
+use mingle_reconcile::{Id, Item, Repair, Replica, Writer};
 
 /// The position of one subscriber among the messages of a topic.
 #[derive(Debug)]
@@ -17,8 +17,8 @@ pub struct Cursor {
     waiting: Option<Writer>,
     /// The last delivery, until the subscriber returns for the next one.
     in_progress: Option<Id>,
-    /// The number of [`Filter::republished`] messages that its positions account for.
-    republished: usize,
+    /// The number of [`Filter::corrections`] that its positions account for.
+    corrections: usize,
 }
 
 /// The next step of a subscriber.
@@ -39,14 +39,14 @@ pub struct Delivery {
 pub(crate) struct Filter {
     marks: BTreeMap<Writer, Mark>,
     unsaved: BTreeSet<Writer>,
-    /// The old and the new id of each message that a repair has published again.
-    republished: Vec<(Id, Id)>,
+    /// The effects of repairs. A cursor that has passed the first id of a pair moves to the second.
+    corrections: Vec<(Id, Id)>,
 }
 
 /// The last numbers of one writer that have reached each stage.
 #[derive(Clone, Copy, Debug, Default)]
 struct Mark {
-    /// Reserved by an earlier run.
+    /// Reserved by an earlier run, or delivered before a repair replaced messages.
     inherited: u64,
     reserved: u64,
     /// Reserved, and on the disk.
@@ -66,18 +66,31 @@ impl Filter {
     /// Returns a cursor before the first message that no subscriber has received.
     pub(crate) fn cursor(&self, topic: &str) -> Cursor {
         let positions = self.marks.iter().map(|(&writer, mark)| (writer, mark.delivered)).collect();
-        let (topic, republished) = (topic.into(), self.republished.len());
-        Cursor { topic, positions, checked: 0, waiting: None, in_progress: None, republished }
+        let (topic, corrections) = (topic.into(), self.corrections.len());
+        Cursor { topic, positions, checked: 0, waiting: None, in_progress: None, corrections }
     }
 
-    /// Makes a message count as delivered under its new id, if it was under its old one.
-    pub(crate) fn republish(&mut self, old: Id, new: Id) {
-        self.republished.push((old, new));
-        let mark = self.marks.get(&old.writer).copied().unwrap_or_default();
-        if mark.delivered.max(mark.inherited) >= old.number {
-            self.restore(StoredMark { reserved: new, done: new.number });
-            self.marks.entry(new.writer).or_default().inherited = 0;
-            self.unsaved.insert(new.writer);
+    /// Remembers the withdrawn messages that were delivered, by their aliases. The messages that have
+    /// taken their numbers are too late for the order, so they become a gap.
+    pub(crate) fn correct(&mut self, repair: &Repair) {
+        for &(id, alias) in &repair.withdrawn {
+            let mark = self.marks.get(&id.writer).copied().unwrap_or_default();
+            if mark.delivered.max(mark.inherited) >= id.number {
+                let known = self.marks.entry(alias.writer).or_default();
+                (known.reserved, known.delivered, known.done) = (1, 1, 1);
+                known.inherited |= u64::from(mark.inherited >= id.number);
+                self.unsaved.insert(alias.writer);
+                self.corrections.push((id, alias));
+            }
+        }
+        for &id in &repair.replaced {
+            let mark = self.marks.get_mut(&id.writer);
+            if let Some(mark) = mark.filter(|mark| mark.delivered >= id.number) {
+                mark.inherited = mark.inherited.max(mark.delivered);
+                (mark.delivered, mark.done) = (id.number - 1, mark.done.min(id.number - 1));
+                self.unsaved.insert(id.writer);
+                self.corrections.push((id, id.writer.at(mark.delivered)));
+            }
         }
     }
 
@@ -92,22 +105,41 @@ impl Filter {
 
     /// Returns the next message or gap, without moving the cursor past it.
     pub(crate) fn peek(&mut self, cursor: &mut Cursor, replica: &Replica) -> Option<Delivery> {
+        for &(passed, next) in &self.corrections[cursor.corrections..] {
+            if cursor.position(passed.writer) >= passed.number {
+                cursor.positions.insert(next.writer, next.number);
+                cursor.in_progress.take_if(|id| id.writer == next.writer);
+                cursor.checked = 0;
+            }
+        }
+        cursor.corrections = self.corrections.len();
+        loop {
+            let next = self.next(cursor, replica)?;
+            let is_passed = |id: Id| self.passed(cursor, id.writer) >= id.number;
+            if !next.message.as_ref().is_ok_and(|it| replica.other_ids(it).any(is_passed)) {
+                return Some(next);
+            }
+            self.reserve(next.id);
+            self.deliver(cursor, next.id);
+        }
+    }
+
+    /// Returns the last number of a writer that a cursor can no longer deliver.
+    fn passed(&self, cursor: &Cursor, writer: Writer) -> u64 {
+        cursor.position(writer).max(self.marks.get(&writer).map_or(0, |mark| mark.inherited))
+    }
+
+    /// Does the same as [`Filter::peek`], but also returns the copies that a repair has made.
+    fn next(&mut self, cursor: &mut Cursor, replica: &Replica) -> Option<Delivery> {
         if let Some(id) = cursor.in_progress.take() {
             let mark = self.marks.entry(id.writer).or_default();
             mark.done = mark.done.max(id.number);
             self.unsaved.insert(id.writer);
         }
-        for &(old, new) in &self.republished[cursor.republished..] {
-            if cursor.position(old.writer) >= old.number {
-                cursor.positions.insert(new.writer, new.number);
-            }
-        }
-        cursor.republished = self.republished.len();
         let writer = cursor.waiting.or_else(|| cursor.next_writer(replica))?;
         cursor.waiting = Some(writer);
         let position = cursor.position(writer);
-        let inherited = self.marks.get(&writer).map_or(0, |mark| mark.inherited);
-        let id = match replica.after(writer.at(position.max(inherited))).next() {
+        let id = match replica.after(writer.at(self.passed(cursor, writer))).next() {
             Some(item) if item.id.number == position + 1 => {
                 return Some(Delivery { id: item.id, message: Ok(Arc::clone(item)) });
             }

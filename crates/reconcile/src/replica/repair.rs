@@ -15,7 +15,7 @@ use crate::clock::millis;
 use crate::delta;
 use crate::guess::Guess;
 use crate::removed::Interval;
-use crate::{Change, Id, Item, MergeError, Stamp};
+use crate::{Change, Id, Item, MergeError, Stamp, mix};
 
 /// The result of [`Replica::repair`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,8 +25,10 @@ pub struct Repair {
     pub differences: usize,
     /// The dropped items that may have been removed, or may never have reached the other replica.
     pub undecided: Vec<Arc<Item>>,
-    /// The old and the new id of each message that is published again.
-    pub republished: Vec<(Id, Id)>,
+    /// The id and the [alias](Item::alias) of each dropped message. It can return under another id.
+    pub withdrawn: Vec<(Id, Id)>,
+    /// The ids among these that now stand for other messages, in order.
+    pub replaced: Vec<Id>,
     /// For each writer of this run that has reused numbers, the first of these, and the write that
     /// now stands for it and for all later ones.
     pub moved: Vec<(Id, Id)>,
@@ -41,6 +43,14 @@ impl Replica {
     pub fn content(&self) -> Option<u64> {
         let has_evicted = self.evicted.values().any(|(_, until)| *until > Some(self.now.instant));
         (!has_evicted).then(|| self.items.content())
+    }
+
+    /// Returns the other ids of a message: its [alias](Item::alias), and those of the copies that this
+    /// replica has because of a repair.
+    pub fn other_ids(&self, message: &Item) -> impl Iterator<Item = Id> {
+        let (alias, writer) = (message.alias(), message.id.writer);
+        let copies = self.items.with_alias(alias).chain(self.hidden.with_alias(alias));
+        copies.filter(move |copy| copy.writer != writer).chain([alias])
     }
 
     /// Merges a delta of this `age`, and repairs the differences among the writes that it repeats.
@@ -100,7 +110,7 @@ impl Replica {
             reissued.into_iter().for_each(|it| self.removed.insert(Interval { cause, ..it }));
             self.retire(removed, cause);
         }
-        self.write_again(unseen, lost, &mut repair);
+        self.write_again(unseen, lost);
         self.conclude(forked, lost, &mut repair);
         Ok(repair)
     }
@@ -136,7 +146,11 @@ impl Replica {
         for (item, fate) in ours {
             let guess = self.guesses.get(&item.id).copied().filter(|guess| guess.downtime > 0);
             self.discard(&[item.id]);
-            // Only the publisher knows that no subscriber elsewhere has received a message.
+            if item.key.is_empty() {
+                repair.withdrawn.push((item.id, item.alias()));
+                repair.replaced.extend((fate == Fate::Unseen).then_some(item.id));
+            }
+            // A message names its publisher, so no other node can repeat it.
             let may_repeat = !item.key.is_empty() || item.origin.node == self.node;
             match fate {
                 Fate::Unseen if may_repeat => unseen.push((item, guess)),
@@ -168,22 +182,19 @@ impl Replica {
         removed
     }
 
-    fn write_again(
-        &mut self,
-        unseen: Vec<(Arc<Item>, Option<Guess>)>,
-        lost: Option<Duration>,
-        repair: &mut Repair,
-    ) {
-        let (mut topics, mut obsolete) = (BTreeSet::new(), Vec::new());
+    fn write_again(&mut self, unseen: Vec<(Arc<Item>, Option<Guess>)>, lost: Option<Duration>) {
+        let mut obsolete = Vec::new();
         for (item, guess) in unseen {
-            let (topic, stamp) = (&item.origin.topic, self.true_stamp(&item, lost));
+            let (topic, mut stamp) = (&item.origin.topic, item.stamp);
             if item.key.is_empty() {
-                // A subscriber can only skip the first messages of a writer.
-                if topics.insert(Arc::clone(topic)) {
+                // Some peers may have received it already. They recognise it by its alias.
+                if self.own.get(topic).is_none_or(|it| it.family() != item.id.writer.family()) {
+                    self.seed = mix(self.seed);
                     self.own.remove(topic);
-                    self.spare.remove(topic);
+                    self.spare.insert(Arc::clone(topic), item.id.writer.relative(self.seed));
                 }
             } else {
+                stamp = self.true_stamp(&item, lost);
                 // A third replica may have the entry under its old number.
                 obsolete.extend(self.held(item.id).is_none().then_some(item.id));
                 if self.get(&item.key).is_some_and(|present| present.stamp >= stamp) {
@@ -192,7 +203,6 @@ impl Replica {
             }
             let (old, id) = (self.ids(|items| items.values(&item.key)), self.next_id(topic));
             let origin = Arc::clone(self.origin(id.writer).expect("it has just written"));
-            repair.republished.extend(item.key.is_empty().then_some((item.id, id)));
             self.guesses.extend(guess.map(|guess| (id, guess)));
             self.items.insert(Arc::new(Item { id, stamp, origin, ..Item::clone(&item) }));
             if !old.is_empty() {

@@ -154,7 +154,7 @@ impl Machine {
         }
         // Even removals alone count, which leave no differing item behind.
         self.counters.repairs += repair.differences.max(repair.moved.len()) as u64;
-        repair.republished.into_iter().for_each(|(old, new)| self.filter.republish(old, new));
+        self.filter.correct(&repair);
         let comparison = &mut self.comparison;
         comparison.moved.extend(repair.moved.into_iter().map(|moved| (moved.0.writer, moved)));
         let own = repair.undecided.iter().filter(|_| lost.is_some());

@@ -153,7 +153,7 @@ fn each_message_around_a_revert_arrives_once() {
         };
         let read = |machine: &mut Machine, cursor: &mut _| {
             let all = std::iter::from_fn(|| machine.poll_delivery(cursor));
-            Vec::from_iter(all.map(|delivery| delivery.message.unwrap().value[0]))
+            Vec::from_iter(all.filter_map(|delivery| Some(delivery.message.ok()?.value[0])))
         };
         let mut cluster = cluster(3);
         publish(&mut cluster, 0..1);
@@ -320,6 +320,131 @@ proptest! {
                 let is_told = is_outdated(value) || undecided.iter().any(|it| it.value == *value);
                 prop_assert!(is_present || is_replaced || is_told, "{value:?} is lost");
             }
+        }
+    }
+}
+
+/// The messages and the total length of the gaps that one subscriber has received.
+#[derive(Debug)]
+struct Subscriber {
+    cursor: crate::Cursor,
+    received: Vec<u8>,
+    missed: u64,
+}
+
+impl Subscriber {
+    fn new(machine: &Machine) -> Self {
+        Self { cursor: machine.subscribe("t"), received: Vec::new(), missed: 0 }
+    }
+
+    fn read(&mut self, machine: &mut Machine) {
+        while let Some(delivery) = machine.poll_delivery(&mut self.cursor) {
+            match delivery.message {
+                Ok(message) => self.received.push(message.value[0]),
+                Err(missed) => self.missed += missed,
+            }
+        }
+    }
+}
+
+/// Publishes the message 0, then `before` more that the machine `away` misses, and `after` more once
+/// the publisher is reverted. Each subscriber reads after every `period` steps of 100 ms.
+fn publish_around_revert(
+    (size, away, has_sign): (usize, usize, bool),
+    (before, after): (u8, u8),
+    period: usize,
+) -> Vec<Subscriber> {
+    let publish = |cluster: &mut Cluster, numbers: std::ops::Range<u8>| {
+        for number in numbers {
+            cluster.machines[0].replica.publish("t", vec![number].into(), HOUR).unwrap();
+        }
+    };
+    let mut cluster = cluster(size);
+    // Only a machine with the publisher's name repeats a message.
+    cluster.machines[0].replica =
+        Replica::new("publisher", 0, 1 << 20, cluster.machines[0].replica.now());
+    publish(&mut cluster, 0..1);
+    cluster.run(3 * IDLE);
+    let snapshot = cluster.machines[0].clone();
+    let mut subscribers = Vec::from_iter(cluster.machines.iter().map(Subscriber::new));
+    cluster.cut_off = Some(away);
+    publish(&mut cluster, 1..1 + before);
+    cluster.run(3 * IDLE);
+    revert(&mut cluster, snapshot, has_sign);
+    cluster.cut_off = None;
+    publish(&mut cluster, 1 + before..1 + before + after);
+    for step in 0..=1200 {
+        if step % period == 0 {
+            subscribers.iter_mut().zip(&mut cluster.machines).for_each(|(it, own)| it.read(own));
+        }
+        cluster.run(SECOND / 10);
+    }
+    agreed(&cluster);
+    assert!(cluster.machines.iter().all(|machine| machine.pending() == 0));
+    subscribers
+}
+
+#[test]
+fn a_member_that_missed_the_lost_messages_receives_the_later_ones_once() {
+    let mut gaps = 0;
+    for case in (1..5).flat_map(|away| [(5, away, true), (5, away, false)]) {
+        let subscribers = publish_around_revert(case, (1, 1), 1);
+        match &subscribers[case.1] {
+            Subscriber { received, missed: 0, .. } => assert_eq!(received, &[0, 1, 2], "{case:?}"),
+            Subscriber { received, missed, .. } => {
+                assert_eq!((&received[..], *missed), (&[0, 2][..], 1), "{case:?}");
+                gaps += 1;
+            }
+        }
+    }
+    assert!(gaps > 0, "the reused number has never reached the member first");
+}
+
+#[test]
+fn a_restart_forgets_neither_a_withdrawn_message_nor_its_gap() {
+    let all = |replica: &mut Replica| {
+        let lacking = replica.seen().lacking(&Digest::default()).unwrap();
+        replica.share(&lacking, usize::MAX).unwrap()
+    };
+    let [mut lost, mut reverted] = [1, 2].map(|number| {
+        let mut replica = Replica::new("publisher", 0, 1 << 20, Now::ORIGIN);
+        replica.publish("t", vec![number].into(), HOUR).unwrap();
+        replica
+    });
+    let (mut first, mut second, mut file) = (machine(1), machine(2), Vec::new());
+    first.open_file(None).unwrap();
+    first.replica.merge(&all(&mut reverted)).unwrap();
+    let mut subscriber = Subscriber::new(&first);
+    let read = |machine: &mut Machine, subscriber: &mut Subscriber, file: &mut Vec<u8>| {
+        subscriber.read(machine);
+        save(machine, file);
+        subscriber.read(machine);
+    };
+    read(&mut first, &mut subscriber, &mut file);
+    first.repair(&mut &all(&mut lost)[..], Duration::ZERO).unwrap();
+    save(&mut first, &mut file);
+
+    second.open_file(Some(&file)).unwrap();
+    reverted.repair(&mut &all(&mut lost)[..], Duration::ZERO, None).unwrap();
+    second.replica.merge(&all(&mut reverted)).unwrap();
+    assert_eq!(second.replica.count(), 2);
+    subscriber.cursor = second.subscribe("t");
+    read(&mut second, &mut subscriber, &mut file);
+    assert_eq!((subscriber.received, subscriber.missed), (vec![2], 1));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn around_any_revert_each_message_arrives_once_or_leaves_a_gap(
+        size in 5..8_usize, away in 1..5_usize, has_sign: bool,
+        before in 0..5_u8, after in 0..5_u8, period in prop::sample::select(&[1, 30, 400, 1200]),
+    ) {
+        for subscriber in publish_around_revert((size, away, has_sign), (before, after), period) {
+            let distinct = BTreeSet::from_iter(&subscriber.received).len();
+            prop_assert_eq!(distinct, subscriber.received.len(), "{:?}", subscriber);
+            let all = u64::from(1 + before + after);
+            prop_assert!(distinct as u64 + subscriber.missed >= all, "{subscriber:?}");
         }
     }
 }
