@@ -302,7 +302,9 @@ async fn keep_first_stream(transport: MemoryTransport) {
 async fn messages_arrive_at_more_members_than_streams_can_stay_open() {
     const MANY: u16 = 300;
     let network = MemoryNetwork::new();
-    let config = Config { probe_interval: NEVER, ..Config::lan() };
+    // Each member accepts only one stream, which a push/pull must not take.
+    let config =
+        Config { probe_interval: NEVER, push_pull_interval: Duration::ZERO, ..Config::lan() };
     let transport = network.transport(memory_address(1)).unwrap();
     let node = Cluster::builder("a").config(config).start_on(transport).unwrap();
     let names: Vec<_> = (0..MANY).map(|number| format!("member-{number}")).collect();
