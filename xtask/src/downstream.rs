@@ -38,11 +38,13 @@ pub(crate) fn run() -> Result<()> {
                 .with_context(|| format!("{} with the {which} versions", program.page))?;
         }
     }
-    for file in ["crates/services/examples/balance.rs", "crates/services/tests/downstream/tonic.rs"]
-    {
+    for (command, file) in [
+        ("build", "crates/services/examples/balance.rs"),
+        ("run", "crates/services/tests/downstream/tonic.rs"),
+    ] {
         println!("{file} with the newest versions of its dependencies");
         let program = explained("docs/guides/library/tower.md", file)?;
-        program.run("build", "", Path::new("rustc")).context(file)?;
+        program.run(command, "", Path::new("rustc")).context(file)?;
     }
     let guide = testing()?;
     println!("{} without exact replay", guide.page);
