@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use mingle::host::runtime::JoinSet;
 use mingle::{Target, host};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::error::Error;

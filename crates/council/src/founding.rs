@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use mingle::host::random;
+use mingle::host::runtime::{JoinSet, sleep, timeout};
 use mingle::join::Census;
 use mingle::sync::lock;
 use mingle::{Member, Target};
 use mingle_leases::Table;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tracing::warn;
 
 use crate::error::{Error, Problem};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::runtime::{JoinSet, timeout};
+use mingle::shutdown::Turn;
 use mingle::{Cluster, Requests};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use crate::clock;
 use crate::error::{Error, Problem};
@@ -20,13 +20,30 @@ pub(crate) struct Server {
     reservation: Reservation,
 }
 
+/// Ends all waits when the task ends, even if its runtime shuts down.
+struct OnEnd {
+    node: Arc<Node>,
+    _turn: Option<Turn>,
+}
+
+impl Drop for OnEnd {
+    fn drop(&mut self) {
+        self.node.closing.send_replace(true);
+        self.node.stopped.send_replace(true);
+    }
+}
+
 /// The most requests of clients in progress. Further ones wait.
 const MAX_CALLS: usize = 2 * mingle_leases::MAX_LEASES;
 /// The time that locks get for their release when the council closes.
 const LAST_RELEASES: Duration = Duration::from_secs(2);
 
 impl Server {
-    pub(crate) fn start(cluster: &Cluster, rosters: Rosters) -> (Arc<Self>, Arc<Node>) {
+    pub(crate) fn start(
+        cluster: &Cluster,
+        rosters: Rosters,
+        turn: Option<Turn>,
+    ) -> (Arc<Self>, Arc<Node>) {
         let server =
             Arc::new(Self { seat: Seat::new(cluster), reservation: Reservation::default() });
         let own = Arc::clone(&server);
@@ -37,17 +54,14 @@ impl Server {
         );
         cluster.add_participant(Arc::<Node>::downgrade(&node));
         let (requests, rpcs) = (cluster.requests(), cluster.requests());
-        tokio::spawn(Arc::clone(&server).run(Arc::clone(&node), requests, rpcs));
+        let on_end = OnEnd { node: Arc::clone(&node), _turn: turn };
+        cluster.runtime().spawn(Arc::clone(&server).run(on_end, requests, rpcs));
         (server, node)
     }
 
     /// Runs until the council closes, or the node leaves or stops.
-    async fn run(
-        self: Arc<Self>,
-        node: Arc<Node>,
-        requests: Requests<Request>,
-        rpcs: Requests<Rpc>,
-    ) {
+    async fn run(self: Arc<Self>, on_end: OnEnd, requests: Requests<Request>, rpcs: Requests<Rpc>) {
+        let node = Arc::clone(&on_end.node);
         let closed = async {
             node.closed().await;
             // A departure has its own deadline, and may need this node's vote until then.
@@ -71,7 +85,6 @@ impl Server {
         node.releases.abandon();
         self.seat.vacate().await;
         node.rosters.0.close().await;
-        node.stopped.send_replace(true);
     }
 
     async fn serve(

@@ -123,6 +123,8 @@ pub mod host;
 pub mod join;
 pub mod member_state;
 pub mod messaging;
+#[doc(hidden)]
+pub mod metrics;
 pub mod monitoring;
 pub mod placement;
 pub mod registry;

@@ -3,11 +3,10 @@
 //!
 //! The machine is behind a mutex, so that the events of mingle members never wait for the driver.
 
-use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::from_fn;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use mingle_proto::{Event, Instant, Node};
 use mingle_serf::{
@@ -31,8 +30,6 @@ pub(crate) struct SerfLayer {
     /// Keeps the events that a restarted node has missed for its first listener, which may come after the join.
     since_start: Mutex<Option<Subscription<Heard>>>,
     pub(crate) clock_file: Option<ClockFile>,
-    /// The state of [`crate::serf::Serf`], while the program has that handle.
-    pub(crate) handle: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
     shared: Arc<Shared>,
 }
 
@@ -54,7 +51,7 @@ impl SerfLayer {
         let machine = Mutex::new(Machine { serf, askers: BTreeMap::new(), has_stopped: false });
         let (heard, shared) = (Topic::new(), Arc::clone(shared));
         let since_start = Mutex::new(resumed.map(|_| heard.subscribe()));
-        Self { machine, heard, since_start, clock_file, handle: Mutex::default(), shared }
+        Self { machine, heard, since_start, clock_file, shared }
     }
 
     pub(crate) fn subscribe(&self) -> Subscription<Heard> {

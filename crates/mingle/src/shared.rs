@@ -1,7 +1,7 @@
 //! Data that handles, the driver and the tasks of streams share.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use mingle_proto::{RequestError, Via};
@@ -13,6 +13,7 @@ use crate::history::conflicts::Conflicts;
 use crate::history::member::Member;
 use crate::history::repetitions::Repetitions;
 use crate::history::rest::Rests;
+use crate::history::stop::StopReason;
 use crate::history::timeline::Timeline;
 use crate::host::Clock;
 use crate::join::admission::Admission;
@@ -81,6 +82,8 @@ pub(crate) struct Lifetime {
     pub(crate) joined: Flag,
     /// Set when the node is asked to stop.
     pub(crate) stop: Flag,
+    /// The first reason for a stop.
+    pub(crate) reason: OnceLock<StopReason>,
     /// Set when it has stopped.
     pub(crate) stopped: Flag,
     /// The last values of all counters, set when the node stops.
@@ -237,9 +240,15 @@ impl Lifetime {
             seeds,
             joined: Flag::new(),
             stop: Flag::new(),
+            reason: OnceLock::new(),
             stopped: Flag::new(),
             last_stats: Mutex::default(),
         }
+    }
+
+    pub(crate) fn request_stop(&self, reason: StopReason) {
+        self.reason.get_or_init(|| reason);
+        self.stop.settle(true);
     }
 
     /// Returns the last values of all counters.

@@ -22,8 +22,9 @@
 //!    service instances, and waits until every live member has confirmed that.
 //! 2. **Finish work.** The node rejects new requests, so that callers try another member. It waits for
 //!    running request handlers, and for the future that you pass to [`Shutdown::finish`].
-//! 3. **Deliver.** The node waits until callers have received their responses, and until a member that
-//!    stays has all writes made so far: those to open stores, and retained messages.
+//! 3. **Deliver.** The node waits until callers have received their responses, until all readers have its
+//!    [per-member state](crate::member_state), and until a member that stays has all writes made so far:
+//!    those to open stores, and retained messages.
 //! 4. **Release locks**, except for detached ones. A voter keeps voting until this step ends.
 //! 5. **Leave** the cluster, and stop.
 //!
@@ -33,7 +34,8 @@
 //!
 //! Members that run mingle 0.4 or older cannot confirm the first step, and are not reported.
 
-pub use crate::cluster::shutdown::Shutdown;
 #[doc(hidden)]
-pub use crate::cluster::shutdown::departure::Participant;
+pub use crate::cluster::features::{Delivery, Participant, Turn};
+pub use crate::cluster::shutdown::Shutdown;
 pub use crate::cluster::shutdown::report::{Report, Unfinished};
+pub use crate::history::stop::StopReason;

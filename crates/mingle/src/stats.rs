@@ -9,6 +9,8 @@ use mingle_wire::{DecodeError, OpenError, State};
 use tracing::{debug, trace};
 
 use crate::histogram::{Durations, Histogram};
+pub use crate::metrics::Kind;
+use crate::metrics::{self, Family, Label};
 
 macro_rules! tallies {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
@@ -251,15 +253,6 @@ impl Tallies {
     }
 }
 
-/// The kind of a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// It only increases.
-    Counter,
-    /// It can also decrease.
-    Gauge,
-}
-
 /// A counter or gauge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -281,11 +274,13 @@ pub struct Stat {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     stats: Vec<Stat>,
+    /// The values of each replica, with its name, which a [`Stat`] has no place for.
+    replicas: Vec<(Stat, String)>,
     histograms: Vec<Histogram>,
 }
 
 impl Stats {
-    /// Iterates over the counters and gauges.
+    /// Iterates over the counters and gauges, except for those of [replicas](crate::Cluster::replicas).
     pub fn iter(&self) -> impl Iterator<Item = &Stat> {
         self.stats.iter()
     }
@@ -295,19 +290,72 @@ impl Stats {
         self.histograms.iter()
     }
 
-    /// Returns the value with this name, or the sum if it is counted by reason or by change.
+    /// Returns the value with this name, or the sum if it is counted by reason, change or replica.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<u64> {
-        let mut named = self.stats.iter().filter(|stat| stat.name == name).peekable();
+        let mut named =
+            self.labelled().map(|(stat, _)| stat).filter(|stat| stat.name == name).peekable();
         named.peek()?;
         Some(named.map(|stat| stat.value).sum())
     }
 
-    /// Returns the value with this name for one reason or change.
+    /// Returns the value with this name for one reason, change or replica.
     #[must_use]
     pub fn get_reason(&self, name: &str, reason: &str) -> Option<u64> {
-        let mut stats = self.stats.iter();
-        stats.find(|stat| stat.name == name && stat.reason == Some(reason)).map(|stat| stat.value)
+        let is_meant = |(stat, label): &(&Stat, Option<(_, &str)>)| {
+            stat.name == name && label.is_some_and(|(_, value)| value == reason)
+        };
+        self.labelled().find(is_meant).map(|(stat, _)| stat.value)
+    }
+
+    /// Returns all values in Prometheus' text format, with the names that the agent uses.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let cluster = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await?;
+    /// let page = cluster.stats().await.prometheus();
+    /// assert!(page.contains("\nmingle_members_live 1\n"));
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn prometheus(&self) -> String {
+        metrics::prometheus(&self.families(|_| true))
+    }
+
+    /// Returns the metrics whose names are wanted. This is for the agent, and may change with any version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn families(&self, is_wanted: fn(&str) -> bool) -> Vec<Family> {
+        let all = Vec::from_iter(self.labelled().filter(|(stat, _)| is_wanted(stat.name)));
+        let families = all.chunk_by(|one, other| one.0.name == other.0.name).map(|samples| {
+            let Stat { name, help, kind, .. } = *samples[0].0;
+            samples.iter().fold(Family::new(name, help, kind), |family, (stat, label)| {
+                family.with(label.map(|(name, it)| Label::new(name, it.to_owned())), stat.value)
+            })
+        });
+        families.chain(self.histograms.iter().map(Family::from)).collect()
+    }
+
+    /// Returns each value with the name and the text of its label.
+    fn labelled(&self) -> impl Iterator<Item = (&Stat, Option<(&'static str, &str)>)> {
+        let label = |stat: &Stat| if stat.name == "changes" { "change" } else { "reason" };
+        let own = self.stats.iter().map(move |it| (it, it.reason.map(|text| (label(it), text))));
+        own.chain(self.replicas.iter().map(|(stat, name)| (stat, Some(("replica", &**name)))))
+    }
+
+    /// Adds a value of a feature, unless a newer instance of the feature has done so. This is for mingle's
+    /// own crates, and may change with any version.
+    #[doc(hidden)]
+    pub fn report(&mut self, kind: Kind, name: &'static str, help: &'static str, value: u64) {
+        if self.get(name).is_none() {
+            self.stats.push(Stat { name, reason: None, help, kind, value });
+        }
+    }
+
+    pub(crate) fn add_replica(&mut self, replica: &str, stat: Stat) {
+        self.replicas.push((stat, replica.to_owned()));
     }
 
     pub(crate) fn gauge(&mut self, name: &'static str, help: &'static str, value: u64) {

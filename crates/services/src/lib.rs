@@ -54,6 +54,7 @@
 //! byte for every three listed checks. Serf agents and nodes older than mingle 0.3 see this tag as
 //! `mingle._svc`, and report a member update for each change.
 
+mod metrics;
 mod services;
 mod shared;
 mod task;

@@ -25,7 +25,14 @@ pub struct Services {
     shared: Arc<Shared>,
     /// `true` if it lists instances with a host name.
     has_hosts: bool,
-    _open: Arc<oneshot::Sender<()>>,
+    _owner: Arc<Owner>,
+}
+
+/// Ends the task when the last handle is dropped.
+#[derive(Debug)]
+struct Owner {
+    shared: Arc<Shared>,
+    _open: oneshot::Sender<()>,
 }
 
 /// The reason why the services of this node were not changed, or not announced.
@@ -47,17 +54,17 @@ pub enum Error {
 }
 
 impl Services {
-    /// Starts the catalogue of a node. Call it once for each node, and clone the handle.
-    ///
-    /// # Panics
-    ///
-    /// Panics outside of a tokio runtime.
+    /// Returns the catalogue of a node, and starts it if necessary. All handles of a node share their
+    /// offers and their [zone preference](Services::prefer_zone).
     #[must_use]
     pub fn open(cluster: &Cluster) -> Self {
-        let (shared, (open, closed)) = (Arc::new(Shared::new(cluster)), oneshot::channel());
-        cluster.add_participant(Arc::<Shared>::downgrade(&shared));
-        tokio::spawn(Task::new(&shared).run(closed));
-        Self { shared, has_hosts: false, _open: Arc::new(open) }
+        let owner = cluster.feature(|turn| {
+            let (shared, (open, closed)) = (Arc::new(Shared::new(cluster)), oneshot::channel());
+            cluster.add_participant(Arc::<Shared>::downgrade(&shared));
+            cluster.runtime().spawn(Task::new(&shared).run(turn, closed));
+            Arc::new(Owner { shared, _open: open })
+        });
+        Self { shared: Arc::clone(&owner.shared), has_hosts: false, _owner: owner }
     }
 
     /// Returns a handle that also lists, watches and picks instances with a [host name](Service::host).
@@ -95,7 +102,7 @@ impl Services {
     ///
     /// # Errors
     ///
-    /// Fails if it is invalid, if the node would have too many, or if its tags have no room.
+    /// Fails if it is invalid, if the node would have too many, if its tags have no room, or if it has stopped.
     pub fn offer(&self, service: Service, status: Status) -> Result<(), Error> {
         self.change(|own| {
             own.insert(service.id.clone(), (service, status));
@@ -168,9 +175,10 @@ impl Services {
         .await
     }
 
-    /// Waits until the services of all members that the node knows now are listed. Call it after a
-    /// join, with a timeout, because a member may not answer.
+    /// Waits until the services of all members that the node knows now are listed. A new node first
+    /// tries its seeds. Call it with a timeout, because a member may not answer.
     pub async fn caught_up(&self) {
+        self.shared.cluster.first_contact().await;
         self.shared.refresh_all();
         self.shared.wake.notify_one();
         let is_over = |state: &State| state.catalogue.counters().missing == 0 || state.is_closed();
@@ -344,6 +352,9 @@ impl Services {
         own: BTreeMap<String, (Service, Status)>,
     ) -> Result<(), Error> {
         let shared = &self.shared;
+        if state.is_closed() {
+            return Err(MetaError::Stopped.into());
+        }
         let unreachable = own.iter().find(|(_, (service, _))| service.address.is_none());
         if let Some((id, _)) = unreachable.filter(|_| shared.cluster.local().url().is_some()) {
             return Err(Error::NoAddress(id.clone()));

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use mingle::error::MetaError;
+use mingle::monitoring::Stats;
 use mingle::shutdown::Participant;
 use mingle::sync::lock;
 use mingle::tags::HiddenTag;
@@ -13,6 +14,8 @@ use mingle::{Cluster, Member, State as Belief};
 use mingle_catalogue::{Catalogue, Instances, Presence, Service, Status};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+
+use crate::metrics;
 
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -131,6 +134,10 @@ impl Shared {
 }
 
 impl Participant for Shared {
+    fn report(&self, stats: &mut Stats) {
+        metrics::report(&self.lock().catalogue, self.now(), stats);
+    }
+
     fn on_departure(&self, member: &str) {
         // The task may be behind, and the member stops serving once this node has confirmed.
         self.refresh(&mut self.lock().catalogue, member);

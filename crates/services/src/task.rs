@@ -10,13 +10,13 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use mingle::events::Via;
+use mingle::host::runtime::{JoinSet, sleep_until};
 use mingle::messaging::{Call, CodecRequest, OnlyPostcard, Requests};
+use mingle::shutdown::Turn;
 use mingle::{Event, EventKind, Events, Member};
 use mingle_catalogue::{Fetch, Hash, Output};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
-use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use crate::shared::Shared;
@@ -65,14 +65,14 @@ impl Task {
     }
 
     /// Runs until the node stops, or until `closed` completes. In the second case it withdraws the services.
-    pub(crate) async fn run(mut self, closed: oneshot::Receiver<()>) {
+    pub(crate) async fn run(mut self, mut turn: Turn, closed: oneshot::Receiver<()>) {
+        // An earlier catalogue may still be withdrawing its services.
+        turn.begin().await;
         let shared = Arc::clone(&self.shared);
         tokio::select! {
             _ = closed => drop(shared.tag.set(&shared.cluster, None).await),
             () = async { while self.turn().await {} } => {}
         }
-        shared.lock().close();
-        shared.turns.send_replace(());
     }
 
     /// Does what is due, and then waits for one input. Returns `false` when the node has stopped.
@@ -190,6 +190,14 @@ impl Task {
             (false, None) | (true, Some(_)) => {}
         }
         shared.turns.send_replace(());
+    }
+}
+
+/// Ends all waits when the task ends, even if its runtime shuts down.
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.shared.lock().close();
+        self.shared.turns.send_replace(());
     }
 }
 

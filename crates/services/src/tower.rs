@@ -31,8 +31,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_core::Stream;
+use mingle::host::runtime::interval;
 use tokio::task::coop::unconstrained;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Interval, MissedTickBehavior};
 pub use tower::discover::Change;
 
 use crate::{Instance, Instances, Services, Watch};
@@ -46,10 +47,6 @@ impl Services {
     /// `client` creates the client of an instance, and is called again if the instance's address or
     /// definition changes. The client must connect lazily and reconnect by itself, because tower's
     /// balancer silently discards a client whose `poll_ready` fails.
-    ///
-    /// # Panics
-    ///
-    /// Panics outside of a tokio runtime.
     #[must_use]
     pub fn discover<S>(
         &self,

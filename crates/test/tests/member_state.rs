@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use mingle::member_state::UpdateKind::{self, Appeared, Changed, Gone};
 use mingle::member_state::{Departure, Error, MAX_KEY, MAX_STATE, MemberState, Value, Watch};
+use mingle::shutdown::Unfinished;
 use mingle::{Cluster, Config};
 use mingle_test::{Host, Machine, Uplink, World, for_seeds};
 use tokio::sync::Mutex;
@@ -257,4 +258,83 @@ fn only_an_encoded_value_of_the_same_type_decodes() {
     for wrong in [value, "7".into(), "".into()] {
         assert!(matches!(wrong.decode::<u8>(), Err(Error::Decode(_))));
     }
+}
+
+#[test]
+fn a_complete_shutdown_has_delivered_the_last_state_also_to_a_slow_watch() {
+    for (length, has_packets) in [(1, true), (500_000, true), (1, false), (500_000, false)] {
+        for_seeds(0..3, |world| async move {
+            let hosts = cluster(&world, 3, Config::lan).await;
+            if !has_packets {
+                world.cut_packets(&hosts[1], &hosts[0]).await;
+            }
+            let shut_down = async move |it: &Program| {
+                let work = async { it.state.set("k", noise(length)).unwrap() };
+                it.node.shutdown(20 * SECOND).finish(work).await
+            };
+            let report = hosts[1].run(shut_down).await;
+            let is_late = |it: &Unfinished| matches!(it, Unfinished::MemberState { .. });
+            assert!(!report.unfinished.iter().any(is_late), "{report}");
+            world.sleep(10 * SECOND).await;
+            let last = Changed([("k".to_owned(), Some(noise(length).into()))].into());
+            assert!(updates(&hosts[0]).await == [last, Gone(Departure::Left)]);
+        });
+    }
+}
+
+#[test]
+fn a_shutdown_names_a_reader_that_lacks_the_last_state() {
+    for_seeds(0..3, |world| async move {
+        let hosts = cluster(&world, 3, Config::wan).await;
+        world.cut(&hosts[1], &hosts[0]).await;
+        set(&hosts[1], "k", "last").await;
+        let began = world.elapsed();
+        let report = hosts[1].run(async |it| it.node.shutdown(60 * SECOND).await).await;
+        let expected = Unfinished::MemberState { members: vec!["host-0".into()] };
+        assert!(report.unfinished.contains(&expected), "{report}");
+        assert!(world.elapsed() < began + 10 * SECOND);
+    });
+}
+
+#[test]
+fn caught_up_waits_for_the_first_attempt_to_reach_a_seed() {
+    for is_up in [true, false] {
+        for_seeds(0..3, |world| async move {
+            let hosts = cluster(&world, 1, Config::lan).await;
+            set(&hosts[0], "k", "a").await;
+            if !is_up {
+                hosts[0].kill().await;
+            }
+            world.set_delay(200 * MS..=200 * MS);
+            let late = world.hosts(1, |host| async move {
+                let node = node(host, Config::lan()).await?;
+                let state = MemberState::open(&node).await?;
+                state.caught_up().await;
+                anyhow::Ok((state.snapshot("k"), node.uptime()))
+            });
+            let (states, time) = late[0].run(async |it| it.clone()).await;
+            assert_eq!(states.get("host-0").map(BTreeMap::len), is_up.then_some(1));
+            assert!(time < 3 * SECOND, "{time:?}");
+        });
+    }
+}
+
+#[test]
+fn a_prefix_is_replaced_in_one_change() {
+    for_seeds(0..1, |world| async move {
+        let hosts = cluster(&world, 2, Config::lan).await;
+        for key in ["k", "k/1", "k/2"] {
+            set(&hosts[1], key, "a").await;
+        }
+        updates(&hosts[0]).await;
+        let replace =
+            async |it: &Program| it.state.replace_prefix("k/", [("k/2", "a"), ("k/3", "b")]);
+        hosts[1].run(replace).await.unwrap();
+        assert_eq!(updates(&hosts[0]).await, [changed(&[("k/1", None), ("k/3", Some("b"))])]);
+
+        let clear =
+            async |it: &Program| it.state.batch().set("k/4", "").remove_prefix("k/").commit();
+        hosts[1].run(clear).await.unwrap();
+        assert_eq!(updates(&hosts[0]).await, [changed(&[("k/2", None), ("k/3", None)])]);
+    });
 }

@@ -43,7 +43,7 @@ const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
     order: "member_state serf rumors cluster serf_layer messaging replication placement \
             events tags driver disk streams shared packets user_messages history join registry transport \
-            refusals random error encryption addresses queues stats meta histogram durable host ring sync",
+            refusals random error encryption addresses queues stats metrics meta histogram durable host ring sync",
     // The state that all tasks share contains the limits and lanes of streams.
     upward: &[("shared", "streams")],
     apart: &[],

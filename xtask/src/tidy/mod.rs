@@ -92,6 +92,7 @@ fn findings(tree: &Tree, workspace: &Workspace) -> Vec<Finding> {
         source::debug_assertions_run(tree),
         source::pure_crates_touch_nothing(tree),
         source::only_the_host_touches_the_machine(tree),
+        source::timers_and_tasks_work_anywhere(tree),
         source::beliefs_change_in_one_place(tree),
         source::no_stray_whitespace(tree),
         source::no_machine_paths(tree),

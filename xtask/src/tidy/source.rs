@@ -123,11 +123,9 @@ const MACHINE: [&str; 12] = [
 /// Checks that the library reaches clocks, entropy, threads and files only through its module `host`,
 /// so that `mingle-test` can replace them. It replaces the real transports as a whole.
 pub(super) fn only_the_host_touches_the_machine(tree: &Tree) -> Vec<Finding> {
-    let crates =
-        ["crates/mingle/src/", "crates/store/src/", "crates/council/src/", "crates/services/src/"];
     let replaced = ["crates/mingle/src/host/", "crates/mingle/src/transport/"];
     let mut findings = Vec::new();
-    for (file, number, line) in code_in(tree, &crates) {
+    for (file, number, line) in code_in(tree, &LIBRARY) {
         let imports_instant = line.starts_with("use std::time::") && line.contains("Instant");
         let word = OUTSIDE.into_iter().find(|word| line.contains(word));
         if let Some(word) = word.or(imports_instant.then_some("the Instant of std"))
@@ -144,6 +142,35 @@ pub(super) fn only_the_host_touches_the_machine(tree: &Tree) -> Vec<Finding> {
     }
     findings
 }
+
+/// Checks that the library takes timers and tasks from its module `host`. tokio's own panic outside a
+/// runtime, and its tasks lose the span that names the node.
+pub(super) fn timers_and_tasks_work_anywhere(tree: &Tree) -> Vec<Finding> {
+    let is_direct = |line: &str| {
+        let from = |module: &str, items: &[&str]| {
+            line.split_once(module)
+                .is_some_and(|(_, it)| items.iter().any(|item| it.contains(item)))
+        };
+        line.contains("tokio::spawn")
+            || from("tokio::time::", &["sleep", "timeout", "interval"])
+            || from("tokio::task::", &["JoinSet"])
+    };
+    let lines = code_in(tree, &LIBRARY).into_iter();
+    lines
+        .filter(|(file, _, line)| is_direct(line) && !file.path.contains("/host/"))
+        .map(|(file, number, _)| {
+            Finding::new(
+                &file.path,
+                number,
+                "a timer or task of tokio",
+                "use mingle::host::runtime",
+            )
+        })
+        .collect()
+}
+
+const LIBRARY: [&str; 4] =
+    ["crates/mingle/src/", "crates/store/src/", "crates/council/src/", "crates/services/src/"];
 
 const OUTSIDE: [&str; 26] = [
     "SystemTime::now",

@@ -24,7 +24,7 @@ impl HealthCheck {
         let asking = async {
             let mut last = self.0.lock().await;
             if last.is_none_or(|at| at.elapsed() >= FRESH) {
-                cluster.stats().await;
+                cluster.stats_of_node().await;
                 *last = Some(Instant::now());
             }
         };

@@ -22,7 +22,7 @@ pub async fn view(agent: &Agent) -> KeysView {
         KeySource::Given | KeySource::PassphraseFile(_) => None,
     };
     drop(changing);
-    let stats = agent.cluster.stats().await;
+    let stats = agent.cluster.stats_of_node().await;
     let keys = agent.cluster.list_keys();
     KeysView {
         keys: keys

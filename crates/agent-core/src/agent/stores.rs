@@ -92,7 +92,7 @@ impl Stores {
             return Ok(());
         } else if peer_states(cluster).any(|it| it == State::Dead) {
             "a member is dead; restart that member, or run \"mingle force-leave\""
-        } else if cluster.stats().await.get("missing_seeds") > Some(0) {
+        } else if cluster.stats_of_node().await.get("missing_seeds") > Some(0) {
             "a seed has not responded; start that seed, remove it from --retry-join, or write a key"
         } else {
             return Ok(());

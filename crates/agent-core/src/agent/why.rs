@@ -14,7 +14,7 @@ use crate::output::timestamp_millis;
 
 /// Explains why a member is in its state, even if the agent has only events about it.
 pub async fn explain(cluster: &Cluster, journal: &Journal, name: &str) -> Result<WhyView, Error> {
-    let is_starved = cluster.stats().await.get("starved") == Some(1);
+    let is_starved = cluster.stats_of_node().await.get("starved") == Some(1);
     let wait = cluster.why_suspect(name).await;
     let why = of_node(cluster, name, is_starved);
     let mut why = why.ok_or_else(|| members::unknown(cluster, name))?;

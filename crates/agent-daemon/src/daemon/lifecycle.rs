@@ -226,10 +226,11 @@ async fn listen(plan: &Plan) -> Result<Connections, Failure> {
     })
 }
 
-/// Starts the node on its own runtime, which also runs the node's tasks.
+/// Starts the node on its own runtime. Stores and the council can block a thread, so they stay on this one.
 async fn start(plan: &Plan, gossip: &Handle) -> Result<(Cluster, Hold), Failure> {
     let discovery = plan.serf.discover.as_deref().map(|name| Discovery::new(name, plan.bind().ip));
     let (builder, hold) = discovery.iter().cloned().fold(plan.builder(), Builder::registry).held();
+    let builder = builder.features_on(Handle::current());
     let started = gossip.spawn(plan.transport.clone().start(builder)).await;
     let cluster =
         started.expect("starting a node does not panic").map_err(|error| match error {

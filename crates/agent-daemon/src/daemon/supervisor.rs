@@ -50,7 +50,7 @@ pub(crate) async fn feed_watchdog(cluster: Cluster) {
             _ = due.tick() => {}
             () = cluster.stopped() => return,
         }
-        cluster.stats().await;
+        cluster.stats_of_node().await;
         notify(sd_notify::NotifyState::Watchdog);
     }
 }

@@ -1,14 +1,17 @@
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
+use mingle::host::runtime::{JoinSet, timeout};
+use mingle::monitoring::Stats;
 use mingle::replication::OpenError;
+use mingle::shutdown::{Participant, Turn};
+use mingle::sync::lock;
 use mingle_leases::{Command, Holder, Name, Selection, Ticket, Usage};
-use tokio::task::JoinSet;
 
-use super::{Election, Leaders, Lock, Locking, NextPage, Renewal};
+use super::{Election, Leaders, Lock, Locking, NextPage, Renewal, metrics};
 use crate::error::{Error, Problem};
 use crate::founding;
 use crate::messages::{Order, Request, Response};
@@ -27,7 +30,11 @@ pub struct Council(Arc<CloseOnDrop>);
 struct CloseOnDrop {
     server: Arc<Server>,
     node: Arc<Node>,
+    _joined: Arc<Joined>,
 }
+
+/// Exists for as long as the node has a handle. The first call of [`Council::join`] takes the turn.
+struct Joined(Mutex<Option<Turn>>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
@@ -43,8 +50,15 @@ impl Council {
     ///
     /// Fails if this node has joined already, or if its state folder can't be read.
     pub async fn join(cluster: &Cluster) -> Result<Self, OpenError> {
-        let (server, node) = Server::start(cluster, Rosters::open(cluster).await?);
-        let council = Self(Arc::new(CloseOnDrop { server, node }));
+        let joined = cluster.feature(|turn| Arc::new(Joined(Mutex::new(Some(turn)))));
+        let mut turn = lock(&joined.0).take();
+        if let Some(turn) = &mut turn {
+            // The council of a handle that was just dropped may still be releasing its locks.
+            turn.begin().await;
+        }
+        let (server, node) = Server::start(cluster, Rosters::open(cluster).await?, turn);
+        let council = Self(Arc::new(CloseOnDrop { server, node, _joined: joined }));
+        cluster.add_participant(Arc::<CloseOnDrop>::downgrade(&council.0));
         council.seat().review(council.node()).await;
         Ok(council)
     }
@@ -201,7 +215,7 @@ impl Council {
         let mut rosters = node.rosters.0.lock().watch("");
         node.order(&leader, Request::Leader(roster.council, order)).await?;
         // The change is done, but the next call needs the new roster and perhaps a new leader.
-        let _ = tokio::time::timeout(calls::DECISION, rosters.next()).await;
+        let _ = timeout(calls::DECISION, rosters.next()).await;
         let _ = calls::find_leader(node).await;
         Ok(())
     }
@@ -365,14 +379,26 @@ impl Council {
     /// Returns this node's part in the council, without any request.
     #[must_use]
     pub fn local(&self) -> LocalStatus {
-        let (node, mut status) = (self.node(), LocalStatus::default());
+        self.0.local()
+    }
+}
+
+impl Participant for CloseOnDrop {
+    fn report(&self, stats: &mut Stats) {
+        metrics::report(&self.local(), stats);
+    }
+}
+
+impl CloseOnDrop {
+    fn local(&self) -> LocalStatus {
+        let (node, mut status) = (&self.node, LocalStatus::default());
         status.voters = node.rosters.all().iter().flat_map(|it| names(&it.voters)).collect();
         if let Err(error @ Error::SeveralCouncils { .. }) = node.rosters.current() {
             status.warnings.push(error.to_string());
             status.has_several = true;
         }
         status.has_missed_majority = node.locator.has_missed_majority();
-        match self.seat().voter() {
+        match self.server.seat.voter() {
             Ok(voter) if voter.is_only_enlisted(node) => {}
             Ok(voter) => {
                 (status.votes, status.leads) = (true, voter.leads());

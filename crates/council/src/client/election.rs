@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
+use mingle::host::runtime::sleep;
 use mingle::sync::lock;
 use mingle_leases::{Holder, Name, Reply};
 
@@ -95,7 +96,7 @@ impl Leaders {
             if self.last.as_ref() != Some(&state) {
                 return state;
             }
-            tokio::time::sleep(ROUND).await;
+            sleep(ROUND).await;
         }
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::runtime::JoinSet;
 use mingle_leases::{Command, Demand, JobStatus, Reply, Schedule, Selection, Slot, Ticket, Usage};
-use tokio::task::JoinSet;
 
 use super::Council;
 use crate::calendar::Calendar;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle::host::random;
+use mingle::host::runtime::sleep;
 use mingle_leases::{Claim, Name, Reply, Ticket};
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use crate::error::Error;
 use crate::messages::Order;
@@ -50,6 +50,15 @@ pub(super) fn check_group(node: &Node, name: &Name) -> Result<(), Error> {
     }
 }
 
+/// Ends the claim if the node's runtime ends, because nothing renews it afterwards.
+struct OnEnd(Keeper);
+
+impl Drop for OnEnd {
+    fn drop(&mut self) {
+        self.0.end(Error::Closed);
+    }
+}
+
 impl Keeper {
     pub(super) fn start(node: &Arc<Node>, claim: Claim) -> Self {
         // A closing council sends no request, and a program that retries must not prolong the shutdown.
@@ -57,12 +66,16 @@ impl Keeper {
         let state = State { claim, reason: None, is_dropped: false, needs_release };
         let keeper = Self { node: Arc::clone(node), state: watch::Sender::new(state) };
         let duty = needs_release.then(|| node.releases.duty());
-        tokio::spawn(keeper.clone().run(node.closing.subscribe(), duty));
+        let (on_end, closing) = (OnEnd(keeper.clone()), node.closing.subscribe());
+        node.cluster.runtime().spawn(async move {
+            on_end.0.run(closing, duty).await;
+            drop(on_end);
+        });
         keeper
     }
 
     /// The council waits for all receivers of `closing` before it stops.
-    async fn run(self, mut closing: watch::Receiver<bool>, _duty: Option<Arc<()>>) {
+    async fn run(&self, mut closing: watch::Receiver<bool>, _duty: Option<Arc<()>>) {
         let mut state = self.state.subscribe();
         let keep = async {
             tokio::select! {

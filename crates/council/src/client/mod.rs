@@ -5,6 +5,7 @@ mod election;
 mod jobs;
 mod keeper;
 mod lock;
+mod metrics;
 mod pages;
 
 pub use council::Council;

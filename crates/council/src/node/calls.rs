@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::runtime::sleep;
 use mingle_leases::{Command, Holder, MAX_NAME, MAX_VALUE, Name, PERIOD, Reply, TTL};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::locator::ROUND;
 use crate::error::Error;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mingle::host::runtime::{JoinSet, sleep_until};
 use mingle::sync::lock;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::node::{HELLO, Node};
@@ -66,7 +66,7 @@ impl Locator {
         let (mut greetings, mut asked, mut due) = (JoinSet::new(), BTreeMap::new(), Instant::now());
         loop {
             let wanted = async move {
-                tokio::time::sleep_until(due).await;
+                sleep_until(due).await;
                 self.wanted.notified().await;
             };
             tokio::select! {

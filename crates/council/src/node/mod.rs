@@ -10,10 +10,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::runtime::{JoinSet, sleep, timeout};
 use mingle::{Cluster, Target};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 
 use self::locator::Locator;
 use self::packets::Packets;

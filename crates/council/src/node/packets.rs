@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use mingle::Item;
 use mingle::host::random;
+use mingle::host::runtime::{JoinSet, sleep, timeout};
 use mingle::messaging::{CodecMessage, OnlyPostcard};
 use mingle::sync::lock;
 use mingle_leases::{Command, MAX_LEASES, Reply, Ticket};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use super::{HELLO, Node};
 use crate::messages::{Order, Request, Response};
@@ -44,7 +43,7 @@ pub(crate) struct Packets(Mutex<BTreeMap<u64, oneshot::Sender<Reply>>>);
 impl Packets {
     /// Sends the copies to a distant leader. Never returns if they or their replies are lost.
     pub(super) async fn renew(&self, node: &Node, ticket: Ticket) -> Option<Reply> {
-        tokio::time::sleep(2 * HELLO).await;
+        sleep(2 * HELLO).await;
         let (call, (sender, mut reply)) = (Call(self, random()), oneshot::channel());
         lock(&self.0).insert(call.1, sender);
         // On a LAN, a slow renewal means an overloaded leader, which copies would harm.

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::runtime::sleep;
 use mingle_leases::{Command, Ticket};
 use tokio::sync::watch;
-use tokio::time::sleep;
 use tracing::warn;
 
 use super::calls::apply;

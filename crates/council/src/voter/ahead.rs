@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use mingle::host::runtime::timeout;
 use openraft::{Entry, LogId, Vote};
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 use super::format::Types;
 

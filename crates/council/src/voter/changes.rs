@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::runtime::{sleep, timeout};
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
-use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
 use super::format::TRANSIENT;

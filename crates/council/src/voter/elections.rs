@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle::host::random;
-use tokio::time::{sleep, timeout};
+use mingle::host::runtime::{sleep, timeout};
 use tracing::info;
 
 use super::{LOYALTY, Voter, voters_of};

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::runtime::{sleep, timeout, timeout_at};
 use mingle_leases::{Command, Reply};
 use tokio::sync::{MutexGuard, mpsc, oneshot};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::Instant;
 
 use super::{MAX_BATCH, Proposal, Voter, voters_of};
 use crate::clock;
@@ -119,7 +120,7 @@ impl Voter {
                 return Err(Error::outdated(dialect, voters));
             }
             drop(changing);
-            tokio::time::sleep(SETTLING / 30).await;
+            sleep(SETTLING / 30).await;
         }
     }
 
@@ -162,7 +163,7 @@ impl Voter {
 
     pub(super) async fn expire_leases(&self) {
         loop {
-            tokio::time::sleep(EXPIRY_CHECK).await;
+            sleep(EXPIRY_CHECK).await;
             // A leader that was deposed still has the clients of its time.
             self.state.forget_gone_clients();
             while self.leads() && !self.write(self.state.due(MAX_BATCH)).await.is_empty() {}

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::runtime::timeout;
 use openraft::{BasicNode, LogId, RaftMetrics};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::Voter;
 use crate::error::Error;

@@ -21,6 +21,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
+use mingle::host::runtime::{sleep, spawn, timeout};
 use mingle::monitoring::RestGuard;
 use mingle::sync::lock;
 use mingle_leases::{Command, Reply};
@@ -118,7 +119,7 @@ impl Voter {
         };
         let voter = Arc::new(voter);
         let (own, node) = (Arc::clone(&voter), Arc::clone(node));
-        *lock(&voter.task) = Some(tokio::spawn(async move {
+        *lock(&voter.task) = Some(spawn(async move {
             tokio::join!(
                 own.write_proposals(&node, queue),
                 own.allow_rollback(),
@@ -136,14 +137,14 @@ impl Voter {
     async fn allow_rollback(&self) {
         let mut before = None;
         loop {
-            tokio::time::sleep(QUIET).await;
+            sleep(QUIET).await;
             let last = self.log.last_transient();
             if let Some(entry) = last.filter(|_| last == before) {
                 // A failure shows in the next round, or stops this voter.
                 let _ = self.raft.trigger().snapshot().await;
                 let mut metrics = self.raft.metrics();
                 let saved = metrics.wait_for(|now| now.snapshot >= Some(entry));
-                drop(tokio::time::timeout(DECISION, saved).await);
+                drop(timeout(DECISION, saved).await);
                 let _ = self.raft.trigger().purge_log(entry.index).await;
             }
             before = last;

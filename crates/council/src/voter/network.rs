@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mingle::Cluster;
+use mingle::host::runtime::sleep;
 use mingle::messaging::{CodecRequest, OnlyPostcard};
 use mingle::sync::lock;
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
@@ -13,7 +14,7 @@ use openraft::raft::{
 };
 use openraft::{AnyError, BasicNode, LogId, RaftNetwork, RaftNetworkFactory, Vote};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::Voter;

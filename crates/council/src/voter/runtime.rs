@@ -46,7 +46,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        mingle::host::runtime::spawn(future)
     }
 
     fn sleep(time: Duration) -> Self::Sleep {

@@ -1,13 +1,15 @@
 //! Decides whether this node votes, and starts and stops its voter.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
 use mingle::host::random;
+use mingle::host::runtime::timeout;
 use mingle::sync::lock;
 use mingle_leases::Table;
-use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::Voter;
@@ -79,7 +81,9 @@ impl Seat {
             disk.close().await;
             return Err(if contents.log.is_unused() { self.absence(node) } else { problem });
         }
-        Voter::start(node, disk, contents).await
+        // A call of the program can get here, but the tasks of the voter belong to the node.
+        let mut starting = pin!(Voter::start(node, disk, contents));
+        poll_fn(|context| node.cluster.runtime().enter(|| starting.as_mut().poll(context))).await
     }
 
     /// Checks that this node may vote with a file.

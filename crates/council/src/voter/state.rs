@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
+use mingle::host::runtime::timeout;
 use mingle::sync::lock;
 use mingle_leases::{
     Command, JobStatus, Name, Reply, Run, Selection, Table, Ticket, Timers, Usage,
@@ -16,7 +17,6 @@ use openraft::{
     StorageIOError, StoredMembership,
 };
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 use super::disk::{Disk, Write};
 use super::format::{Applied, Stored, Types};

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use hickory_resolver::net::NetError;
 use hickory_resolver::proto::rr::{Name, RData};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::dns_client::{self, Wanted};
 use super::dns_settings::DnsSettings;
+use crate::host::runtime::{JoinSet, sleep_until};
 
 /// DNS servers, and the search domains for relative names.
 pub(super) struct NameServers {

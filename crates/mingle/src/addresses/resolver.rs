@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::join_address::ResolveError;
 use super::name_servers::NameServers;
+use crate::host::runtime::anywhere;
 
 /// Looks up names instead of the system: [`Resolver::new`].
 pub trait Resolve: Send + Sync + 'static {
@@ -104,7 +105,7 @@ impl Resolver {
 
     /// Returns the addresses of a host; at least one.
     pub(crate) async fn host(&self, name: &str) -> Result<Vec<IpAddr>, ResolveError> {
-        let mut found = found(name, self.source.host(name).await)?;
+        let mut found = found(name, anywhere(self.source.host(name).as_mut()).await)?;
         if let Some(version) = self.preferred
             && found.iter().any(|&ip| version.is_of(ip))
         {
@@ -115,7 +116,7 @@ impl Resolver {
 
     /// Returns the hosts and ports of a service; at least one.
     pub(crate) async fn service(&self, name: &str) -> Result<Vec<(String, u16)>, ResolveError> {
-        let records = self.source.service(name).await;
+        let records = anywhere(self.source.service(name).as_mut()).await;
         // A full stop as the host means that the service is not offered (RFC 2782).
         let has_host = |(host, _): &(String, u16)| host != ".";
         found(name, records.map(|all| all.into_iter().filter(has_host).collect()))

@@ -12,7 +12,9 @@ use mingle_wire::{
     MAX_META, Mark, TagsError, Versions, memberlist,
 };
 use serde::Serialize;
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
+use tracing::error_span;
 use tracing::warn;
 
 use super::layers::Layers;
@@ -27,6 +29,7 @@ use crate::driver::{self, Launch};
 use crate::encryption::{EmptyPassphrase, Passphrase};
 use crate::error::{MetadataError, StartError};
 use crate::history::roll::{Entries, Entry};
+use crate::host::runtime::Runtime;
 use crate::host::{self, Clock};
 use crate::join::admission::{self, AppVersion};
 use crate::join::advertise::{self, Advertise};
@@ -84,6 +87,7 @@ pub struct Builder {
     state: Option<PathBuf>,
     resolver: Resolver,
     hold: Option<tokio::sync::watch::Receiver<()>>,
+    features: Option<Handle>,
     network: Option<Arc<dyn SimulatedNetwork>>,
 }
 
@@ -135,6 +139,7 @@ impl Builder {
             state: None,
             resolver: Resolver::default(),
             hold: None,
+            features: None,
             network: None,
         }
     }
@@ -519,6 +524,13 @@ impl Builder {
         (Self { hold: Some(released), ..self }, hold)
     }
 
+    /// Runs the tasks of features on another runtime, which must outlive the node. The agent keeps the
+    /// merges of large stores away from gossip with this. It may change with any version.
+    #[doc(hidden)]
+    pub fn features_on(self, runtime: Handle) -> Self {
+        Self { features: Some(runtime), ..self }
+    }
+
     /// Checks the settings without opening any socket or folder.
     ///
     /// # Errors
@@ -615,7 +627,11 @@ impl Builder {
         let has_run = state.as_ref().and_then(Opened::name).is_some();
         let local = self.local(local_addr, state.as_ref())?;
         let (name, incarnation) = (local.name.clone(), local.incarnation);
-        let clock = Clock::start();
+        // The highest level, so that it accompanies the lines of any level.
+        let span = error_span!(target: "mingle::node", parent: None, "node", name);
+        let runtime =
+            Runtime::new(self.features.take().unwrap_or_else(Handle::current), span.clone());
+        let (_span, clock) = (span.enter(), Clock::start());
         let node = Node::new(self.config.clone(), local, seed, clock.now())?;
         let state = state.map(|state| state.begin(&name, &self.label, incarnation)).transpose()?;
         if let (Some(state), Some(directory)) = (&state, &directory) {
@@ -652,17 +668,11 @@ impl Builder {
             },
             |shared| {
                 let serf = SerfLayer::new(serf, clock_file, resumed, shared);
-                Layers::new(shared, replicas, self.compression, serf)
+                Layers::new(shared, replicas, self.compression, serf, runtime)
             },
         );
-        Ok(Cluster {
-            node,
-            layers,
-            state_file,
-            metadata,
-            changing_meta: Arc::default(),
-            member_state: Arc::default(),
-        })
+        let (changing_meta, member_state) = Default::default();
+        Ok(Cluster { node, layers, state_file, metadata, changing_meta, member_state })
     }
 
     /// Returns the members to dial, and all members that the node knew before this run.

@@ -6,11 +6,13 @@ use std::time::Duration;
 use mingle_wire::messaging::{Note, Publication};
 use mingle_wire::native::Replicated;
 
+use super::features::Features;
 use super::replicas::{self, ClusterLink};
 use super::shutdown::departure::Departure;
 use crate::driver::extension::Extension;
 use crate::driver::notices::Confirmation;
 use crate::driver::{Hooks, Task};
+use crate::host::runtime::Runtime;
 use crate::messaging::{self, Compression, Messaging};
 use crate::replication::{self, ReplicaSet};
 use crate::serf_layer::SerfLayer;
@@ -24,6 +26,7 @@ pub(super) struct Layers {
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) serf: Arc<SerfLayer>,
     pub(super) departure: Departure,
+    pub(super) features: Features,
 }
 
 impl Layers {
@@ -32,6 +35,7 @@ impl Layers {
         replicas: replication::Plan,
         compression: Compression,
         serf: SerfLayer,
+        runtime: Runtime,
     ) -> Self {
         // Replicas pull on byte streams, and messaging keeps messages in a replica. The links get only
         // the queues of the streams, because a reference to all of messaging would be a cycle.
@@ -39,6 +43,7 @@ impl Layers {
         let (of_node, of_links) = (Arc::clone(shared), Arc::clone(&streams));
         let replicas = Arc::new(ReplicaSet::new(
             replicas,
+            runtime.clone(),
             Box::new(move |core, packets| {
                 replication::spawn(core, ClusterLink::new(&of_node, &of_links, core, packets));
             }),
@@ -50,6 +55,7 @@ impl Layers {
             replicas,
             serf: Arc::new(serf),
             departure: Departure::new(),
+            features: Features::new(runtime),
         }
     }
 }
@@ -86,6 +92,7 @@ impl Hooks for Layers {
     }
 
     fn on_departure(&self, member: &str) -> bool {
+        self.features.all().iter().for_each(|it| it.on_departure(member));
         self.departure.on_notice(member)
     }
 

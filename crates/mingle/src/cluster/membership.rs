@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use mingle_proto::RequestError;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 use super::Cluster;
 use super::builder::Builder;
@@ -16,6 +15,8 @@ use crate::error::{ForgetError, LeaveError, NotSaved, SendError};
 use crate::events::{Events, Wait, Why};
 use crate::history::member::Member;
 use crate::history::recent::History;
+use crate::history::stop::StopReason;
+use crate::host::runtime::{sleep, timeout};
 use crate::join::admission::{self, Joiners};
 use crate::join::report::JoinReport;
 use crate::user_messages::BroadcastReceipt;
@@ -210,6 +211,20 @@ impl Cluster {
         self.node.shared.lifetime.joined.wait().await
     }
 
+    /// Waits while a new node is making its first attempts to reach its seeds and remembered members.
+    /// This is for mingle's own crates, and may change with any version.
+    #[doc(hidden)]
+    pub async fn first_contact(&self) {
+        loop {
+            let (reply, is_pending) = oneshot::channel();
+            let _ = self.node.command(Command::ContactsSeeds(reply)).await;
+            if is_pending.await != Ok(true) {
+                return;
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     /// Tells all members that this node is on its way out, so that they stop sending it work. Call
     /// [`Cluster::leave`] when the work in progress is done.
     ///
@@ -354,13 +369,31 @@ impl Cluster {
     /// It does not wait for other members, so responses and writes in transit can be lost. [`Cluster::shutdown`]
     /// waits for them.
     pub async fn stop(&self) {
-        self.node.shared.lifetime.stop.settle(true);
+        self.node.shared.lifetime.request_stop(StopReason::Requested);
         self.stopped().await;
     }
 
     /// Waits until the node has stopped.
     pub async fn stopped(&self) {
         self.node.shared.lifetime.stopped.wait().await;
+    }
+
+    /// Returns why the node has stopped; `None` while it runs.
+    ///
+    /// ```
+    /// use mingle::shutdown::StopReason;
+    ///
+    /// let runtime = tokio::runtime::Runtime::new()?;
+    /// let cluster = runtime.block_on(mingle::Cluster::builder("a").bind("127.0.0.1:0").start())?;
+    /// assert_eq!(cluster.stop_reason(), None);
+    /// drop(runtime);
+    /// assert_eq!(cluster.stop_reason(), Some(StopReason::RuntimeEnded));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        let lifetime = &self.node.shared.lifetime;
+        lifetime.reason.get().copied().filter(|_| lifetime.stopped.is_set())
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod builder;
 pub(crate) mod census;
+pub(crate) mod features;
 mod layers;
 mod membership;
 mod messaging;

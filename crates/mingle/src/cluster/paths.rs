@@ -9,11 +9,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
 
 use super::Cluster;
 use crate::host;
+use crate::host::runtime::{JoinSet, sleep, timeout};
 use crate::messaging::{
     ByteStream, ByteStreams, CallError, CodecMessage, NotSent, OnlyPostcard, Received, Subscriber,
 };
@@ -151,13 +150,14 @@ const MAX_STREAMS: usize = 64;
 const STREAM_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Paths {
-    /// Answers the tests of other members until the handle is dropped. Open one for each node, inside a
-    /// tokio runtime.
+    /// Answers the tests of other members until the handle is dropped. Open one for each node.
     #[must_use]
     pub fn open(cluster: &Cluster) -> Self {
         let (arrivals, mut answering) = (Arrivals(Arc::default()), JoinSet::new());
-        answering.spawn(arrivals.clone().echo(cluster.clone(), cluster.subscribe()));
-        answering.spawn(arrivals.clone().answer(cluster.streams(STREAM)));
+        cluster.runtime().enter(|| {
+            answering.spawn(arrivals.clone().echo(cluster.clone(), cluster.subscribe()));
+            answering.spawn(arrivals.clone().answer(cluster.streams(STREAM)));
+        });
         Self { cluster: cluster.clone(), arrivals, _answering: answering }
     }
 

@@ -12,11 +12,11 @@ use mingle_wire::State;
 use mingle_wire::messaging::Opening;
 use mingle_wire::native::Replicated;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 use super::Cluster;
 use crate::events::Events;
 use crate::history::event::EventKind;
+use crate::host::runtime::JoinSet;
 use crate::messaging::{self, ByteStream, ByteStreams, NotSent, supports_messages};
 use crate::placement::zone;
 use crate::queues::work::WorkQueues;

@@ -12,15 +12,26 @@ use crate::history::conflicts::NatMember;
 use crate::history::event::Conflict;
 use crate::history::rest::{Rest, RestGuard};
 use crate::refusals::{self, Refused};
-use crate::replication::{Replica, Status};
+use crate::replication::{Replica, Status, metrics};
 use crate::shared::Shared;
 use crate::stats::Stats;
 use crate::transport::ReceiveBuffer;
 
 /// Statistics and warnings for operators.
 impl Cluster {
-    /// Returns all counters, gauges and histograms. After a stop, they have their last values.
+    /// Returns all counters, gauges and histograms, including those of open features such as stores
+    /// and services. After a stop, the node's own have their last values.
     pub async fn stats(&self) -> Stats {
+        let mut stats = self.stats_of_node().await;
+        self.layers.features.all().iter().rev().for_each(|it| it.report(&mut stats));
+        metrics::report(&self.replicas(), &mut stats);
+        stats
+    }
+
+    /// Returns the statistics without those of features, so it never waits for their locks. This is for
+    /// mingle's own crates, and may change with any version.
+    #[doc(hidden)]
+    pub async fn stats_of_node(&self) -> Stats {
         let Shared { traffic, lifetime, .. } = &*self.node.shared;
         traffic.packets.count_dropped(&traffic.tallies).await;
         let (reply, answer) = oneshot::channel();

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use mingle_proto::Command as Order;
+use mingle_proto::Instant;
 use mingle_wire::State;
 use mingle_wire::native::Forget;
 
@@ -13,6 +14,7 @@ use super::replies::Waiting;
 use super::{Driver, Reply};
 use crate::disk::state::SaveReply;
 use crate::history::roll::{Class, Entry};
+use crate::shared::Lifetime;
 use crate::user_messages::BroadcastReceipt;
 
 impl Driver {
@@ -74,6 +76,21 @@ impl Driver {
         if origin == self.shared.published.name {
             self.extension.on_departure(&self.node, Departure::Forgotten(forget));
         }
+    }
+
+    /// Returns `true` until the node has joined, or has failed once with each seed and remembered member.
+    /// The time limit covers sources that never report a result, such as an empty registry.
+    pub(super) fn contacts_seeds(&self) -> bool {
+        let Lifetime { joined, seeds, .. } = &self.shared.lifetime;
+        let is_new = self.clock.now().since(Instant::ORIGIN) < self.node.config().tcp_timeout;
+        if joined.is_set() || !is_new {
+            return false;
+        }
+        let resolved = self.reported.seeds.iter().filter(|addresses| !addresses.is_empty()).count();
+        let mut sought = self.node.missing_seeds().chain(self.remembered.iter().copied());
+        seeds.awaits_registry()
+            || resolved + seeds.unresolved().len() < seeds.texts().0.len()
+            || sought.any(|address| !self.reported.unreachable.contains(&address))
     }
 
     /// Returns `true` if the node has met no member, and [misses its seeds](Self::misses_seeds).

@@ -41,6 +41,7 @@ pub(crate) enum Command {
     /// Takes the members that a peer knows.
     Enrol(Entries),
     AwaitsSeeds(oneshot::Sender<bool>),
+    ContactsSeeds(oneshot::Sender<bool>),
     MissesSeeds(oneshot::Sender<bool>),
     /// Writes the known members to the state directory now.
     SaveMembers(SaveReply),
@@ -136,6 +137,7 @@ impl Driver {
             // The caller may be gone, so errors of its channel do not matter.
             Command::Lane { to, reply } => drop(reply.send(self.lane(to))),
             Command::AwaitsSeeds(reply) => drop(reply.send(self.awaits_seeds())),
+            Command::ContactsSeeds(reply) => drop(reply.send(self.contacts_seeds())),
             Command::MissesSeeds(reply) => drop(reply.send(self.misses_seeds())),
             Command::SaveMembers(reply) => self.save_members(reply),
             Command::Enrol(entries) => self.enrol(&entries),

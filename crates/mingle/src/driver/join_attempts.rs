@@ -10,6 +10,7 @@ use tracing::field::{self, Empty};
 use tracing::{Instrument, debug, info, info_span, warn};
 
 use super::{Command, Failed};
+use crate::host::runtime::sleep;
 use crate::join::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};
 use crate::registry::lookup::Lookup;
 use crate::streams::exchange::Detail;
@@ -82,7 +83,7 @@ pub(crate) async fn join_seeds(
             return;
         }
         warn!(target: TARGET, %report, ?retry_interval, "no seed responded; trying again");
-        tokio::time::sleep(retry_interval).await;
+        sleep(retry_interval).await;
     }
 }
 

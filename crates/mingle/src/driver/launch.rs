@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use mingle_proto::Node;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 
 use super::ephemeral::Ephemerals;
 use super::seeds::{LocalAddresses, Seeds};
@@ -12,7 +11,9 @@ use super::{Driver, Handle, Hooks, Reported};
 use crate::disk::recorder::{self, Recorder};
 use crate::disk::state::{self, StateSaver};
 use crate::history::roll::{Entries, Entry};
+use crate::history::stop::StopReason;
 use crate::host::Clock;
+use crate::host::runtime::{JoinSet, spawn};
 use crate::join::admission::{Admission, AppVersion};
 use crate::packets::nonces::Nonces;
 use crate::packets::sealer::Sealer;
@@ -48,9 +49,12 @@ pub(super) struct OnEnd {
 
 impl Drop for OnEnd {
     fn drop(&mut self) {
+        let mut reason = StopReason::RuntimeEnded;
         if std::thread::panicking() {
             tracing::error!("the node has stopped because of a panic; its message has the cause");
+            reason = StopReason::Panicked;
         }
+        self.shared.lifetime.reason.get_or_init(|| reason);
         self.shared.published.close();
         self.hooks.close();
         self.shared.admission.joiners.close();
@@ -125,6 +129,6 @@ pub(crate) fn launch<H: Hooks>(
         nonces: Nonces::default(),
     });
     let on_end = OnEnd { shared: Arc::clone(&shared), hooks: Arc::clone(&driver.hooks) };
-    tokio::spawn(driver.run(launch.hold, launch.remembered, on_end));
+    spawn(driver.run(launch.hold, launch.remembered, on_end));
     (Handle { commands: sender, shared }, hooks)
 }

@@ -32,7 +32,7 @@ use mingle_wire::messaging::Note;
 use mingle_wire::native::{Forget, Replicated};
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
-use tokio::task::{self, AbortHandle, JoinSet};
+use tokio::task::{self, AbortHandle};
 use tracing::{debug, error, info, trace, warn};
 
 use crate::disk::recorder::Recorder;
@@ -41,6 +41,7 @@ use crate::history::conflicts::NatMember;
 use crate::history::event::{Attempt, EventKind};
 use crate::history::roll::Entry;
 use crate::host::Clock;
+use crate::host::runtime::JoinSet;
 use crate::join::report::JoinError;
 use crate::packets::buffers::{Inbox, Outbox};
 use crate::packets::nonces::Nonces;
@@ -104,6 +105,8 @@ struct Reported {
     attempts: u64,
     /// The number of those attempts that reached a node of another cluster.
     strangers: u64,
+    /// The addresses of the failed attempts among the first ones.
+    unreachable: BTreeSet<SocketAddr>,
     /// The addresses of each configured seed.
     seeds: Vec<BTreeSet<SocketAddr>>,
     /// The address of another node with this node's name, and whether members know only that node.
@@ -322,6 +325,9 @@ impl Driver {
         self.record(EventKind::Reconnect(Box::new(attempt)));
         let sought = sought.as_str();
         self.reported.attempts += 1;
+        if self.contacts_seeds() {
+            self.reported.unreachable.insert(to);
+        }
         let alone = self.node.live_count() <= 1;
         if let JoinError::Stranger { .. } = error {
             self.reported.strangers += 1;

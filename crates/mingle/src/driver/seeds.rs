@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use mingle_proto::Reconnects;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
 use super::{Command, join_attempts};
 use crate::addresses::join_address::{JoinAddress, ResolveError};
+use crate::host::runtime::JoinSet;
 use crate::registry::backoff;
 use crate::registry::peers::{Entry, Follower, Peers};
 

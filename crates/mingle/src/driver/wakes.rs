@@ -11,12 +11,13 @@ use std::time::Duration;
 use mingle_proto::Instant;
 use tokio::sync::watch;
 use tokio::task::{self, JoinError};
-use tokio::time::{Sleep, sleep};
+use tokio::time::Sleep;
 use tracing::{debug, warn};
 
 use super::gate::Gate;
 use super::{Command, Driver};
 use crate::disk::recorder::Recorder;
+use crate::host::runtime::sleep;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::Finished;

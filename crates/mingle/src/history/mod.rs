@@ -10,4 +10,5 @@ pub(crate) mod repetitions;
 pub(crate) mod rest;
 pub(crate) mod roll;
 mod round_trips;
+pub(crate) mod stop;
 pub(crate) mod timeline;

@@ -1,4 +1,4 @@
-//! The only way to the machine on which a node runs: its clocks, entropy, threads and files.
+//! The only way to the machine on which a node runs: its clocks, entropy, tasks, threads and files.
 //!
 //! The crate `mingle-test` replaces that machine with a [`Simulation`]. The other crates of mingle
 //! use this module too. It may change with any version.
@@ -7,6 +7,7 @@
 mod acl;
 mod clock;
 pub mod files;
+pub mod runtime;
 mod simulation;
 mod threads;
 

@@ -4,9 +4,10 @@ use std::{io, thread};
 
 use tokio::runtime;
 use tokio::task::{self, JoinError};
-use tokio::time::sleep;
+use tracing::{Instrument, Span};
 
 use super::clock::is_paused;
+use super::runtime::{borrow, sleep, spawn};
 use super::simulation;
 
 /// Runs blocking work on tokio's pool of threads. Once it has begun, it goes on even if the caller
@@ -21,7 +22,12 @@ pub async fn blocking<T: Send + 'static>(
     if simulation().is_some() {
         return Ok(Box::pin(blocking_here(work)).await);
     }
-    task::spawn_blocking(work).await
+    let span = Span::current();
+    let running = {
+        let _runtime = borrow();
+        task::spawn_blocking(move || span.in_scope(work))
+    };
+    running.await
 }
 
 /// Runs blocking work in a task of [`spawn_thread`], which may block its thread.
@@ -41,9 +47,10 @@ pub(crate) fn spawn_thread(
 ) -> io::Result<()> {
     // A paused clock would skip ahead while the thread works.
     if is_paused() {
-        tokio::spawn(task);
+        spawn(task);
         return Ok(());
     }
+    let task = task.in_current_span();
     let run = move || {
         let runtime = runtime::Builder::new_current_thread().enable_time().build();
         runtime.expect("a runtime without sockets needs nothing from the system").block_on(task);

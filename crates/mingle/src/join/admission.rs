@@ -12,9 +12,10 @@ use std::time::Duration;
 use futures_core::Stream;
 use mingle_wire::{NodeState, State, StreamMessage, memberlist};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tracing::warn;
 
+use crate::host::runtime::timeout_at;
 use crate::meta::visible_tags;
 use crate::queues::work::{Consumer, WorkQueue, WorkQueues};
 use crate::sync::lock;

@@ -1,7 +1,7 @@
 //! The updates that a watch has not returned yet.
 //!
 //! Updates of one member are merged. A backlog therefore needs no limit and has no gaps: it is never
-//! larger than the states that the watch last saw, plus the current keys.
+//! larger than the states that the watch last saw, plus the current or last keys of those members.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -30,7 +30,7 @@ pub enum UpdateKind {
     Appeared(BTreeMap<String, Value>),
     /// These keys changed together. `None` means that the key was removed.
     Changed(BTreeMap<String, Option<Value>>),
-    /// The whole state disappeared.
+    /// The whole state disappeared. If the member left, its last changes come before this.
     Gone(Departure),
 }
 
@@ -60,6 +60,8 @@ pub(super) struct Backlog {
 #[derive(Default)]
 struct Pending {
     gone: Option<(u64, Departure)>,
+    /// The last changes of a member that has left.
+    last: Changes,
     has_appeared: bool,
     /// The values that the watch last saw, where they differ from the present ones.
     seen: Changes,
@@ -92,10 +94,15 @@ impl Backlog {
         }
     }
 
-    pub(super) fn gone(&mut self, member: &str, run: u64, why: Departure) {
+    pub(super) fn gone(&mut self, member: &str, (run, entries): (u64, &Entries), why: Departure) {
         self.edit(member, |pending| {
-            let gone = if pending.has_appeared { pending.gone } else { Some((run, why)) };
-            *pending = Pending { gone, ..Pending::default() };
+            if !std::mem::take(&mut pending.has_appeared) {
+                pending.gone = Some((run, why));
+                let unread = std::mem::take(&mut pending.seen);
+                if why == Departure::Left {
+                    pending.last = present(unread, entries);
+                }
+            }
         });
     }
 
@@ -124,6 +131,11 @@ impl Backlog {
         self.last = later.chain(&self.members).next()?.0.clone();
         let (member, pending) = self.members.remove_entry(&self.last)?;
         if let Some((run, why)) = pending.gone {
+            if !pending.last.is_empty() {
+                let Pending { last, .. } = pending;
+                self.members.insert(member.clone(), Pending { last: Changes::new(), ..pending });
+                return Some(Update { member, run, kind: UpdateKind::Changed(last) });
+            }
             if pending.has_appeared {
                 self.appeared(&member);
             }
@@ -133,12 +145,16 @@ impl Backlog {
         let kind = if pending.has_appeared {
             UpdateKind::Appeared(entries.list(&self.prefix))
         } else {
-            let mut changes = pending.seen;
-            for (key, value) in &mut changes {
-                *value = entries.get(key).cloned();
-            }
-            UpdateKind::Changed(changes)
+            UpdateKind::Changed(present(pending.seen, entries))
         };
         Some(Update { member, run, kind })
     }
+}
+
+/// Replaces the values of the changed keys with the present ones.
+fn present(mut changes: Changes, entries: &Entries) -> Changes {
+    for (key, value) in &mut changes {
+        *value = entries.get(key).cloned();
+    }
+    changes
 }

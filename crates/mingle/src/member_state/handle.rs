@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 use super::entries::Changes;
 use super::messages::TAG;
@@ -14,6 +13,7 @@ use super::task::{Shared, Task};
 use super::{Error, Value, Watch};
 use crate::cluster::Cluster;
 use crate::host::random;
+use crate::host::runtime::timeout;
 use crate::tags::HiddenTag;
 
 /// The time for the task of a handle that was just dropped to end.
@@ -44,7 +44,8 @@ impl MemberState {
         let exclusive = timeout(CLOSING, exclusive).await.or(Err(Error::AlreadyOpen))?;
         let (shared, (open, closed)) = (Arc::new(Shared::new(cluster, run)), oneshot::channel());
         let task = Task::new(&shared);
-        tokio::spawn(async move {
+        cluster.add_participant(Arc::<Shared>::downgrade(&shared));
+        cluster.runtime().spawn(async move {
             task.run(closed).await;
             drop(exclusive);
         });
@@ -70,9 +71,37 @@ impl MemberState {
         self.batch().remove(key).commit()
     }
 
+    /// Replaces all of this node's keys with a prefix in one change. The new keys are given in full.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await?;
+    /// let state = mingle::member_state::MemberState::open(&cluster).await?;
+    /// state.replace_prefix("shard/", [("shard/1", "ready"), ("shard/2", "ready")])?;
+    /// state.replace_prefix("shard/", [("shard/2", "ready"), ("shard/3", "loading")])?;
+    ///
+    /// let shards = state.snapshot("shard/");
+    /// assert_eq!(Vec::from_iter(shards["a"].keys()), ["shard/2", "shard/3"]);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Batch::commit`].
+    pub fn replace_prefix<K: Into<String>, V: Into<Value>>(
+        &self,
+        prefix: &str,
+        entries: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<(), Error> {
+        let batch = self.batch().remove_prefix(prefix);
+        entries.into_iter().fold(batch, |batch, (key, value)| batch.set(key, value)).commit()
+    }
+
     /// Begins an atomic change of several keys.
     pub const fn batch(&self) -> Batch<'_> {
-        Batch { state: self, changes: Changes::new() }
+        Batch { state: self, prefixes: Vec::new(), changes: Changes::new() }
     }
 
     /// Returns the value of a member's key. That member can be this node.
@@ -85,6 +114,14 @@ impl MemberState {
     #[must_use]
     pub fn list(&self, member: &str, prefix: &str) -> BTreeMap<String, Value> {
         self.shared.lock().table.entries(member).map(|it| it.list(prefix)).unwrap_or_default()
+    }
+
+    /// Returns the keys with this prefix of all visible members, including members without any.
+    ///
+    /// All copies are read at the same moment. Each is a state that its owner had, but can be stale.
+    #[must_use]
+    pub fn snapshot(&self, prefix: &str) -> BTreeMap<String, BTreeMap<String, Value>> {
+        self.shared.lock().table.snapshot(prefix)
     }
 
     /// Returns the names of the members whose state is visible, in order. They include this node.
@@ -107,11 +144,15 @@ impl MemberState {
         self.shared.lock().behind().map(ToString::to_string).collect()
     }
 
-    /// Waits for a first copy from each member that this node knows now, so call it after joining.
+    /// Waits for a first copy from each member that this node knows now.
+    ///
+    /// A new node first waits until it has joined through its [seeds](crate::Builder::seeds), or has tried
+    /// each of them once. If you join with [`Cluster::join`], call this afterwards.
     ///
     /// An unreachable member delays the call until that member is declared dead. The call also returns
     /// when the node stops.
     pub async fn caught_up(&self) {
+        self.shared.cluster.first_contact().await;
         self.shared.refresh_all();
         let mut awaited = Vec::from_iter(self.shared.lock().behind().cloned());
         let is_done = |(): &()| {
@@ -134,6 +175,8 @@ impl fmt::Debug for MemberState {
 #[must_use = "a batch has no effect until it is committed"]
 pub struct Batch<'a> {
     state: &'a MemberState,
+    /// The prefixes to remove before the changes.
+    prefixes: Vec<String>,
     changes: Changes,
 }
 
@@ -150,6 +193,14 @@ impl Batch<'_> {
         self
     }
 
+    /// Removes the keys that have this prefix at the commit, except for those that the batch sets afterwards.
+    pub fn remove_prefix(mut self, prefix: impl Into<String>) -> Self {
+        let prefix = prefix.into();
+        self.changes.retain(|key, _| !key.starts_with(&prefix));
+        self.prefixes.push(prefix);
+        self
+    }
+
     /// Applies all changes or none. Values that are unchanged are not sent again.
     ///
     /// # Errors
@@ -160,7 +211,12 @@ impl Batch<'_> {
         if shared.cluster.node.commands.is_closed() || !shared.cluster.local().state.is_live() {
             return Err(Error::Stopped);
         }
-        shared.lock().commit(self.changes)?;
+        let mut machine = shared.lock();
+        let removals = self.prefixes.iter().flat_map(|prefix| machine.removals(prefix));
+        let mut changes = Changes::from_iter(removals);
+        changes.extend(self.changes);
+        machine.commit(changes)?;
+        drop(machine);
         shared.wake.notify_one();
         Ok(())
     }

@@ -3,6 +3,8 @@
 //! An owner notifies each reader until that reader has noted the current version. From then on, the
 //! reader is responsible: if the notification lacked the changes, the reader fetches them. A reader
 //! always fetches its first copy, so it can discard a state without telling the owner.
+//!
+//! A departing owner cannot leave a fetch to the reader, so it notifies until the reader has the version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::entries::Changes;
-use super::messages::{Delta, Note, Request, SMALL, Stamp, decode_size, encode_size};
+use super::messages::{Delta, Note, Request, SMALL, Stamp, decode_size, encode, encode_size};
 use super::table::Table;
 use super::versions::Versions;
 use super::{Departure, Error, MAX_STATE, MAX_TOTAL, Value};
@@ -47,6 +49,8 @@ pub(super) struct Machine {
     busy: BTreeSet<Arc<str>>,
     /// The number of peers that were ever added.
     added: u64,
+    /// `true` once this node departs.
+    is_delivering: bool,
 }
 
 /// Another live member that has opened its state.
@@ -62,8 +66,19 @@ struct Peer {
     size: usize,
     /// This node's newest version that the peer has noted.
     noted: u64,
+    /// The same for the versions that it has fetched too; `None` if it is too old to report them.
+    held: Option<u64>,
+    /// `true` if it has responded to a notification since the departure began.
+    is_responding: bool,
     notification: Attempts,
     last_note: Duration,
+}
+
+impl Peer {
+    /// Returns the version up to which the peer needs no notification.
+    fn confirmed(&self, is_delivering: bool) -> u64 {
+        self.held.filter(|_| is_delivering).unwrap_or(self.noted)
+    }
 }
 
 #[derive(Default)]
@@ -108,7 +123,16 @@ impl Machine {
         let stamp = Stamp { run, version: versions.current() };
         table.apply(name, stamp, &Changes::new(), 0).expect("an empty state fits");
         let (peers, busy) = Default::default();
-        Self { name: name.into(), run, table, versions, peers, busy, added: 0 }
+        Self {
+            name: name.into(),
+            run,
+            table,
+            versions,
+            peers,
+            busy,
+            added: 0,
+            is_delivering: false,
+        }
     }
 
     pub(super) fn peers(&self) -> impl Iterator<Item = &Arc<str>> {
@@ -123,6 +147,30 @@ impl Machine {
     /// Returns `true` if this node waits for the first copy of a member's state.
     pub(super) fn lacks(&self, member: &str) -> bool {
         self.peers.contains_key(member) && self.table.version(member) == 0
+    }
+
+    /// Returns this node's keys with a prefix, as changes that remove them.
+    pub(super) fn removals(&self, prefix: &str) -> Changes {
+        let own = self.table.entries(&self.name).map(|own| own.list(prefix)).unwrap_or_default();
+        own.into_keys().map(|key| (key, None)).collect()
+    }
+
+    /// Makes sure from now on that readers have the state. `reports` tells whether one can confirm that.
+    pub(super) fn begin_delivery(&mut self, reports: impl Fn(&str) -> bool) {
+        self.is_delivering = true;
+        for (name, peer) in &mut self.peers {
+            peer.held = peer.held.or(reports(name).then_some(0));
+            peer.is_responding = false;
+            (peer.notification.count, peer.notification.due) = (0, peer.last_note + SPACING);
+        }
+        self.busy = self.peers.keys().cloned().collect();
+    }
+
+    /// Returns the readers that may lack a write, each with `true` if it responds.
+    pub(super) fn undelivered(&self) -> impl Iterator<Item = (&Arc<str>, bool)> {
+        let (current, has_writes) = (self.versions.current(), self.versions.current() > 1);
+        let lacking = self.peers.iter().filter(move |(_, it)| it.confirmed(true) < current);
+        lacking.filter(move |_| has_writes).map(|(name, peer)| (name, peer.is_responding))
     }
 
     pub(super) fn commit(&mut self, mut changes: Changes) -> Result<(), Error> {
@@ -162,10 +210,11 @@ impl Machine {
         match note {
             Note::Changed(stamp, delta) => {
                 self.on_changed(from, stamp, &delta);
-                Some(Note::Noted(stamp))
+                let is_held = self.version_of(from, stamp.run) >= stamp.version;
+                Some(if is_held { Note::Holds(stamp) } else { Note::Noted(stamp) })
             }
-            Note::Noted(stamp) => {
-                self.on_noted(from, stamp);
+            Note::Noted(stamp) | Note::Holds(stamp) => {
+                self.on_noted(from, stamp, matches!(note, Note::Holds(_)));
                 None
             }
         }
@@ -175,7 +224,7 @@ impl Machine {
         match request {
             Request::Changed(stamp) => {
                 self.on_changed(from, stamp, &[]);
-                None
+                Some(encode(&self.version_of(from, stamp.run)).into())
             }
             Request::FetchIfSmall(stamp) => {
                 let delta = self.handle_request(from, Request::Fetch(stamp))?;
@@ -202,8 +251,9 @@ impl Machine {
         match call.request {
             Request::Changed(stamp) => {
                 peer.notification.running = None;
-                if response.is_some() {
-                    self.on_noted(&call.to, stamp);
+                if let Some(response) = response {
+                    let held = postcard::from_bytes::<u64>(response).unwrap_or(0);
+                    self.on_noted(&call.to, stamp, held >= stamp.version);
                 }
                 Ok(())
             }
@@ -237,11 +287,18 @@ impl Machine {
         }
     }
 
-    fn on_noted(&mut self, by: &str, stamp: Stamp) {
-        if let Some(peer) = self.peers.get_mut(by)
-            && stamp.run == self.run
-            && (peer.noted + 1..=self.versions.current()).contains(&stamp.version)
-        {
+    /// Returns the version of the copy of this run, or 0.
+    fn version_of(&self, member: &str, run: u64) -> u64 {
+        let is_known = self.peers.get(member).is_some_and(|peer| peer.run == run);
+        if is_known { self.table.version(member) } else { 0 }
+    }
+
+    fn on_noted(&mut self, by: &str, stamp: Stamp, is_held: bool) {
+        let is_own = stamp.run == self.run && stamp.version <= self.versions.current();
+        let Some(peer) = self.peers.get_mut(by).filter(|_| is_own) else { return };
+        peer.is_responding = true;
+        peer.held = peer.held.max(is_held.then_some(stamp.version));
+        if stamp.version > peer.noted {
             peer.noted = stamp.version;
             (peer.notification.count, peer.notification.due) = (0, peer.last_note + SPACING);
         }
@@ -256,7 +313,8 @@ impl Machine {
     ) -> Output {
         self.busy.retain(|name| {
             let peer = &self.peers[name];
-            peer.noted < self.versions.current() || self.table.version(name) < peer.wanted
+            peer.confirmed(self.is_delivering) < self.versions.current()
+                || self.table.version(name) < peer.wanted
         });
         let mut output = Output::default();
         self.notify(now, room.saturating_sub(Note::OVERHEAD), &round_trip, &mut output);
@@ -274,10 +332,8 @@ impl Machine {
     ) {
         let stamp = Stamp { run: self.run, version: self.versions.current() };
         for name in &self.busy {
-            let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.noted < stamp.version)
-            else {
-                continue;
-            };
+            let is_behind = |peer: &&mut Peer| peer.confirmed(self.is_delivering) < stamp.version;
+            let Some(peer) = self.peers.get_mut(name).filter(is_behind) else { continue };
             let attempts = &mut peer.notification;
             if attempts.due <= now {
                 let own = self.table.entries(&self.name).filter(|_| peer.noted > 0);

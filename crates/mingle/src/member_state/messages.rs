@@ -10,6 +10,9 @@ pub(super) const CLOSED: &str = "-";
 /// The name of a [`Request`]. It is raw, so that the responses to all readers share their bytes.
 pub(super) const REQUESTS: &str = "mingle/state";
 
+/// The first dialect in which readers report that they have a version.
+pub(super) const HOLDS: u8 = 5;
+
 /// The longest delta that a reader fetches without knowing its size.
 pub(super) const SMALL: usize = 4 << 10;
 
@@ -27,6 +30,8 @@ pub(super) enum Note {
     Changed(Stamp, Vec<u8>),
     /// The reader has this version, or will fetch it.
     Noted(Stamp),
+    /// The reader has this version. It needs [`HOLDS`].
+    Holds(Stamp),
 }
 
 impl Note {
@@ -41,7 +46,8 @@ impl CodecMessage for Note {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Replaces [`Note::Changed`] where packets do not arrive. The response is empty.
+    /// Replaces [`Note::Changed`] where packets do not arrive. The response is the reader's version, or is
+    /// empty before [`HOLDS`].
     Changed(Stamp),
     /// The response is the [`Delta`] since this version, or is empty if the run has ended.
     Fetch(Stamp),

@@ -40,6 +40,7 @@
 //!   stale, and can skip intermediate values.
 //! * A state is visible while its owner is alive or suspect. If the owner returns after a false failure
 //!   or a partition, its whole state returns too.
+//! * After a complete [shutdown](crate::shutdown), each reader that stays has had the owner's last state.
 //! * A restarted member begins with an empty state.
 //! * Members that have not opened a `MemberState` store, receive and forward none of this data.
 
@@ -49,6 +50,7 @@ mod error;
 mod handle;
 mod machine;
 mod messages;
+mod participant;
 mod table;
 mod task;
 mod value;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::backlog::Backlog;
 use super::entries::{Changes, Entries};
 use super::messages::Stamp;
-use super::{Departure, Error, Update};
+use super::{Departure, Error, Update, Value};
 
 #[derive(Default)]
 pub(super) struct Table {
@@ -21,6 +21,15 @@ impl Table {
 
     pub(super) fn entries(&self, member: &str) -> Option<&Entries> {
         self.states.get(member).map(|(_, entries)| entries)
+    }
+
+    pub(super) const fn weight(&self) -> usize {
+        self.weight
+    }
+
+    /// Returns each member's keys with this prefix.
+    pub(super) fn snapshot(&self, prefix: &str) -> BTreeMap<String, BTreeMap<String, Value>> {
+        self.states.iter().map(|(name, (_, it))| (name.to_string(), it.list(prefix))).collect()
     }
 
     /// Returns 0 if the member's state is not visible.
@@ -59,7 +68,9 @@ impl Table {
     pub(super) fn remove(&mut self, member: &str, why: Departure) {
         if let Some((stamp, entries)) = self.states.remove(member) {
             self.weight -= entries.weight();
-            self.watches.values_mut().for_each(|watch| watch.gone(member, stamp.run, why));
+            for watch in self.watches.values_mut() {
+                watch.gone(member, (stamp.run, &entries), why);
+            }
         }
     }
 

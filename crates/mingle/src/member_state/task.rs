@@ -8,16 +8,15 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
-use tokio::time::sleep;
 use tracing::warn;
 
 use super::Departure;
 use super::backlog::Backlog;
 use super::machine::{Call, Machine};
-use super::messages::{CLOSED, Note, REQUESTS, Request, TAG, encode};
+use super::messages::{CLOSED, HOLDS, Note, REQUESTS, Request, TAG, encode};
 use crate::cluster::Cluster;
 use crate::events::{EventKind, Events};
+use crate::host::runtime::{JoinSet, sleep};
 use crate::messaging::{Raw, Received, Requests, Subscriber};
 use crate::queues::fanout::Item;
 use crate::sync::lock;
@@ -55,6 +54,10 @@ impl Shared {
 
     pub(super) fn has_stopped(&self) -> bool {
         self.has_stopped.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn knows_holds(&self, member: &str) -> bool {
+        self.cluster.member(member).is_some_and(|it| it.versions().dialect() >= Some(HOLDS))
     }
 
     /// Reads the member list instead of an event, which may be older than the last refresh.
@@ -109,9 +112,6 @@ impl Task {
             _ = closed => drop(HiddenTag::new(TAG).set(&shared.cluster, Some(CLOSED)).await),
             () = async { while self.turn().await.is_some() {} } => {}
         }
-        shared.has_stopped.store(true, Ordering::SeqCst);
-        shared.lock().table.watches.values_mut().for_each(Backlog::wake);
-        shared.turns.send_replace(());
     }
 
     /// Sends what is due, and handles one input. Returns `None` when the node has stopped.
@@ -155,9 +155,14 @@ impl Task {
         for note in [first].into_iter().chain(waiting.take(MAX_NOTES)) {
             let Item::Item(note) = note else { continue };
             let reply = self.shared.lock().handle_note(&note.from, note.message);
-            if let Some(reply) = reply {
-                let _ = self.shared.cluster.note(&note.from, &reply);
-            }
+            let reply = match reply {
+                Some(Note::Holds(stamp)) if !self.shared.knows_holds(&note.from) => {
+                    Note::Noted(stamp)
+                }
+                Some(reply) => reply,
+                None => continue,
+            };
+            let _ = self.shared.cluster.note(&note.from, &reply);
         }
     }
 
@@ -184,5 +189,14 @@ impl Task {
             self.calls.spawn(async { (call, request.await.ok()) });
         }
         output.due.map(|due| due.saturating_sub(now))
+    }
+}
+
+/// Ends all waits when the task ends, even if its runtime shuts down.
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.shared.has_stopped.store(true, Ordering::SeqCst);
+        self.shared.lock().table.watches.values_mut().for_each(Backlog::wake);
+        self.shared.turns.send_replace(());
     }
 }

@@ -20,6 +20,7 @@ use super::sessions::reply::{IncomingRequest, ReplyTo};
 use super::{Messaging, Target};
 use crate::driver::Handle;
 use crate::history::member::Member;
+use crate::host::runtime::timeout;
 
 /// The time that a request may take without progress by default.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -170,7 +171,7 @@ impl Dispatch {
         let (reply, delivered) = ReplyTo::local();
         let from = shared.published.name.as_str().into();
         self.messaging.topics.deliver(&self.name, TopicMessage { from, payload }, Some(reply));
-        let delivered = tokio::time::timeout(shared.clock.until(deadline), delivered).await;
+        let delivered = timeout(shared.clock.until(deadline), delivered).await;
         delivered
             .map(drop)
             .map_err(|_| CallError::unclear(&shared.published.name, Unclear::TimedOut))
@@ -190,7 +191,7 @@ impl Dispatch {
         let from = shared.published.name.as_str().into();
         queue.push(IncomingRequest { from, deadline, payload, reply });
         drop(queue);
-        let answer = tokio::time::timeout(shared.clock.until(deadline), answer).await;
+        let answer = timeout(shared.clock.until(deadline), answer).await;
         match answer {
             Ok(Ok((outcome, payload))) => Ok(Response { outcome, payload }),
             Ok(Err(_)) => Err(CallFailure::Unclear(Unclear::Stopped)),

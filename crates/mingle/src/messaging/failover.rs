@@ -9,13 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_wire::State;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
 
 use super::sessions::pool;
 use super::{Messaging, Target, supports_messages};
 use crate::driver::Handle;
 use crate::history::member::Member;
+use crate::host::runtime::{JoinSet, sleep, timeout};
 
 /// The silence after which other members are pinged, besides the time for the handshakes.
 const PATIENCE: Duration = Duration::from_millis(250);

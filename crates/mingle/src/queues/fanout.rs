@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
+use crate::host::runtime::timeout_at;
 use crate::stats::{Tallies, Tally};
 use crate::sync::lock;
 

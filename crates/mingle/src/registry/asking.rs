@@ -11,11 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::{INTERVAL, Registry, backoff};
 use crate::addresses::join_address::ResolveError;
+use crate::host::runtime::{sleep, timeout};
 use crate::registry::lookup::Lookup;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.

@@ -4,6 +4,7 @@ use std::time::Duration;
 use super::{INTERVAL, Registry};
 use crate::addresses::join_address::{JoinAddress, ResolveError};
 use crate::addresses::resolver::Resolver;
+use crate::host::runtime::sleep;
 
 /// The addresses of a DNS name: `HOST`, `HOST:PORT`, or `srv+NAME` for a service.
 ///
@@ -63,7 +64,7 @@ impl Registry for Dns {
     }
 
     async fn changed(&mut self) {
-        tokio::time::sleep(self.interval).await;
+        sleep(self.interval).await;
     }
 
     fn name(&self) -> String {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use mingle_proto::decode_text;
 use tokio::sync::Mutex;
-use tokio::time::sleep;
 
 use super::Registry;
+use crate::host::runtime::sleep;
 use crate::host::{self, files};
 
 /// A text file with one address on each line. The [module](crate::registry) has an example.

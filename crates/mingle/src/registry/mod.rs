@@ -49,6 +49,8 @@ pub(crate) mod peers;
 use std::io;
 use std::time::Duration;
 
+use crate::host::runtime::sleep;
+
 pub use self::dns::Dns;
 pub use self::file::PeerFile;
 pub use self::list::PeerList;
@@ -97,7 +99,7 @@ pub trait Registry: Clone + Send + Sync + 'static {
     /// After a failure, the node may drop the future to ask sooner. It asks at most ten times a
     /// second.
     fn changed(&mut self) -> impl Future<Output = ()> + Send {
-        tokio::time::sleep(INTERVAL)
+        sleep(INTERVAL)
     }
 
     /// Returns the name of this registry in the log. Default: the name of its type.

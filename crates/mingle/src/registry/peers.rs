@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use super::asking::AnyRegistry;
 use super::backoff;
 use super::lookup::Lookup;
 use crate::addresses::join_address::ResolveError;
+use crate::host::runtime::{JoinSet, sleep};
 use crate::sync::lock;
 
 /// The peers as the application and its registries have written them.
@@ -66,6 +66,12 @@ impl Peers {
         self.failures.load(Ordering::Relaxed)
     }
 
+    /// Returns `true` if there is a registry, and none has delivered an entry or failed.
+    pub(crate) fn awaits_registry(&self) -> bool {
+        let is_empty = self.lists.borrow()[1..].iter().all(Vec::is_empty);
+        !self.registries.is_empty() && is_empty && self.registry_failures() == 0
+    }
+
     pub(crate) fn unresolved(&self) -> BTreeMap<String, ResolveError> {
         lock(&self.unresolved).clone()
     }
@@ -102,7 +108,7 @@ impl Peers {
                     }
                     let pause = if is_complete { interval } else { backoff(earlier, interval) };
                     earlier = if is_complete { 0 } else { earlier.saturating_add(1) };
-                    tokio::time::sleep(pause).await;
+                    sleep(pause).await;
                 }
             };
             tokio::select! {

@@ -14,7 +14,7 @@ use mingle_reconcile::{Change, Id, Now, Replica};
 use mingle_rumor::{Cursor, FirstSync, Machine};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::repairs::Repairs;
@@ -24,6 +24,7 @@ use super::{HoldError, file, first_sync, snapshots, writers};
 use crate::error::StartError;
 use crate::history::member::Member;
 use crate::host::Clock;
+use crate::host::runtime::{timeout, timeout_at};
 use crate::queues::fanout::Item;
 use crate::random::entropy;
 use crate::sync::{Flag, lock};

@@ -9,11 +9,12 @@ use std::time::Duration;
 use mingle_rumor::{Machine, Pieces};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep};
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use super::link::{Link, MARK, Position, Purpose, RETENTION, STALL, within};
 use super::task::BUFFER;
+use crate::host::runtime::{JoinSet, sleep};
 
 /// The pause after an attempt to resume that brought nothing.
 const REDIAL: Duration = Duration::from_millis(500);

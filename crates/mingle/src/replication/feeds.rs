@@ -9,10 +9,10 @@ use std::time::Duration;
 use mingle_rumor::MAX_PUSH;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
-use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::timeout;
+use tokio::task::AbortHandle;
 
 use super::link::{Link, Purpose, within};
+use crate::host::runtime::{JoinSet, timeout};
 
 /// The time without a push after which the sender closes a stream. The receiver waits twice as long.
 const IDLE: Duration = Duration::from_secs(30);

@@ -10,12 +10,12 @@ use std::time::Duration;
 use mingle_reconcile::Digest;
 use mingle_reconcile::codec::Reader;
 use mingle_rumor::Machine;
-use tokio::time::timeout;
 
 use super::core::State;
 use super::{Core, FirstSync, Link};
 use crate::disk::files::check_file;
 use crate::durable::{Draft, PRIVATE};
+use crate::host::runtime::timeout;
 use crate::host::{self, files};
 
 /// The pause between two looks at the members. A shorter sync leaves no file.

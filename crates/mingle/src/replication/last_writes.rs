@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_rumor::Machine;
-use tokio::time::timeout;
 
 use super::core::{FIRST_RETRY, LONGEST_RETRY};
 use super::{Core, Id};
 use crate::history::member::Member;
+use crate::host::runtime::timeout;
 use crate::sync::lock;
 
 pub(crate) struct LastWrites {

@@ -15,6 +15,7 @@ use mingle_rumor::Pieces;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Core;
+use crate::host::runtime::timeout;
 
 /// The connection of a replica to its peers.
 pub(crate) trait Link: Send + Sync + 'static {
@@ -93,5 +94,5 @@ pub(super) async fn within<T>(
     time: Duration,
     work: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    tokio::time::timeout(time, work).await?
+    timeout(time, work).await?
 }

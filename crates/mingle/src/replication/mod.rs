@@ -39,6 +39,7 @@ mod file;
 mod first_sync;
 mod last_writes;
 mod link;
+pub(crate) mod metrics;
 mod repairs;
 mod replica_set;
 mod replicator;

@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use mingle_wire::native::Replicated;
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status};
 use crate::error::StartError;
 use crate::history::member::Member;
 use crate::host;
+use crate::host::runtime::{Runtime, timeout};
 use crate::sync::lock;
 
 /// The name of the replica with the kept messages of a cluster.
@@ -59,8 +59,7 @@ pub(crate) struct ReplicaSet {
     folder: Option<PathBuf>,
     /// The longest packet in bytes, without its envelope.
     room: usize,
-    /// The node's runtime.
-    runtime: Handle,
+    runtime: Runtime,
 }
 
 /// Starts the task of a replica, with a link that gets its packets from this channel.
@@ -73,10 +72,10 @@ struct Running {
 }
 
 impl ReplicaSet {
-    pub(crate) fn new(plan: Plan, spawn: Spawn) -> Self {
+    pub(crate) fn new(plan: Plan, runtime: Runtime, spawn: Spawn) -> Self {
         let Plan { kept, node, room, folder } = plan;
         let (kept, running) = (Arc::new(kept), Mutex::new(Some(BTreeMap::new())));
-        let (opening, runtime) = (().into(), Handle::current());
+        let opening = ().into();
         let replicas = Self { kept, running, opening, spawn, node, folder, room, runtime };
         let status = Status::of(&replicas.kept);
         if status.items > 0 || status.incomplete.is_some() {
@@ -85,7 +84,7 @@ impl ReplicaSet {
         replicas
     }
 
-    /// Opens a replica, and starts its task on the caller's runtime.
+    /// Opens a replica, and starts its task.
     pub(crate) async fn open(&self, name: String, limit: usize) -> Result<Arc<Core>, OpenError> {
         let _opening = self.opening.lock().await;
         if let Some(old) = self.cores().iter().find(|core| core.name == name) {
@@ -106,7 +105,6 @@ impl ReplicaSet {
 
     /// Starts the task of kept messages, unless it runs.
     pub(crate) fn start_kept(&self) {
-        let _runtime = self.runtime.enter();
         self.start(&self.kept);
     }
 
@@ -117,7 +115,7 @@ impl ReplicaSet {
         running.entry(core.name.clone()).or_insert_with(|| {
             let (packets, received) = mpsc::channel(MAX_PACKETS);
             core.lock().machine.assume_listed();
-            (self.spawn)(core, received);
+            self.runtime.enter(|| (self.spawn)(core, received));
             Running { core: Arc::downgrade(core), packets }
         });
         Some(())
@@ -159,7 +157,7 @@ impl ReplicaSet {
         async move {
             for core in cores {
                 // A disk that hangs must not keep the node from stopping.
-                let _ = tokio::time::timeout(STOP_TIMEOUT, core.stopped.wait()).await;
+                let _ = timeout(STOP_TIMEOUT, core.stopped.wait()).await;
             }
         }
     }

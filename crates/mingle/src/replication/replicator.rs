@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_rumor::Machine;
-use tokio::time::timeout;
 
 use super::core::{Guard, State};
 use super::{Change, Core, FirstSync, HoldError, Id, OpenError, Replica, Status};
 use crate::driver::Handle;
+use crate::host::runtime::timeout;
 use crate::queues::fanout::{Queue, Subscription};
 
 /// The handle of a running replica. It is cheap to clone, and the replica closes with the last one.

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mingle_rumor::Machine;
-use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::{Core, FirstSync, Link};
@@ -17,6 +16,7 @@ use crate::disk::files::{self, check_file, refused, with_suffix};
 use crate::durable::{folder_of, rename_all};
 use crate::error::StartError;
 use crate::host::files::{File, Open};
+use crate::host::runtime::timeout;
 use crate::host::{self, files as disk};
 
 const PENDING: &str = ".pending";

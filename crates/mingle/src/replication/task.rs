@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_rumor::{Output, Pieces, SharedSave};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::core::State;
@@ -14,6 +14,7 @@ use super::download::Downloads;
 use super::feeds::Feeds;
 use super::{Core, Link, Status, file, first_sync, repairs, salvage, snapshots, writers};
 use crate::host;
+use crate::host::runtime::{self, sleep, timeout};
 
 /// The pause after a failed write to the file.
 const DISK_RETRY: Duration = Duration::from_secs(1);
@@ -22,7 +23,7 @@ const DISK_RETRY: Duration = Duration::from_secs(1);
 pub(crate) fn spawn(core: &Arc<Core>, link: impl Link) {
     snapshots::register(core);
     let on_end = OnEnd(Arc::clone(core));
-    tokio::spawn(async move {
+    runtime::spawn(async move {
         let (core, link) = (&on_end.0, Arc::new(link));
         tokio::join!(
             send(core, &link),

@@ -10,13 +10,13 @@ use mingle_reconcile::Encoded;
 use mingle_rumor::MAX_REQUEST;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::Core;
 use super::link::{Link, MARK, Position, RETENTION, STALL, within};
 use super::task::BUFFER;
+use crate::host::runtime::{JoinSet, sleep, timeout, timeout_at};
 use crate::packets::PACKET_SIZE;
 use crate::random::entropy;
 use crate::sync::lock;

@@ -15,6 +15,7 @@ use mingle_wire::{Checksum, Scratch};
 use super::peers;
 use crate::disk::files::FileLock;
 use crate::host::fill_random;
+use crate::host::runtime::{sleep, timeout};
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
 use crate::refusals::Refusals;
@@ -85,7 +86,7 @@ impl Sockets {
                 Ok((from, Some((body, _)))) => core.input().machine.handle_packet(from, &body),
                 Ok((_, None)) => core.lock().refused += 1,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(_) => tokio::time::sleep(ERROR_PAUSE).await,
+                Err(_) => sleep(ERROR_PAUSE).await,
             }
         }
     }
@@ -93,7 +94,7 @@ impl Sockets {
     async fn accept(self: &Arc<Self>, core: &Arc<Core>, server: &mut Server) {
         loop {
             let Ok(accepted) = self.transport.accept().await else {
-                tokio::time::sleep(ERROR_PAUSE).await;
+                sleep(ERROR_PAUSE).await;
                 continue;
             };
             let uploads = Arc::clone(&server.uploads);
@@ -126,7 +127,7 @@ impl Link for Sockets {
     }
 
     async fn dial(&self, to: SocketAddr, _: Purpose) -> io::Result<AnyStream> {
-        tokio::time::timeout(DIAL_TIMEOUT, self.transport.dial(to)).await?
+        timeout(DIAL_TIMEOUT, self.transport.dial(to)).await?
     }
 
     fn wrap(&self, message: Encoded) -> Encoded {

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use mingle_wire::State;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 
 use super::wire::{Age, AgeAnswer, AgeQuestion, Stamp};
 use crate::cluster::Cluster;
+use crate::host::runtime::{sleep, timeout};
 use crate::messaging::{CallError, Received, Subscriber};
 use crate::queues::fanout::Item;
 

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
 
 use super::coordinates::{self, Survey};
 use super::keys::KeyQuery;
 use super::outbox::Outbox;
 use super::receiving::{self, Incoming};
-use crate::cluster::shutdown::departure::Participant;
+use crate::cluster::features::Participant;
 use crate::cluster::{Cluster, census};
+use crate::host::runtime::JoinSet;
 use crate::queues::fanout::{Item, Subscription, Topic};
 use crate::sync::lock;
 
@@ -88,13 +88,13 @@ pub(super) struct Core {
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Serf {
-    /// Returns the handle of this node. Call it inside a tokio runtime.
+    /// Returns the handle of this node. All handles of a node share their listeners and tasks.
     #[must_use]
     pub fn open(cluster: &Cluster) -> Self {
-        let mut slot = lock(&cluster.serf().handle);
-        if let Some(owner) = slot.as_ref().and_then(|it| it.upgrade()?.downcast().ok()) {
-            return Self(owner);
-        }
+        Self(cluster.feature(|_| Self::start(cluster)))
+    }
+
+    fn start(cluster: &Cluster) -> Arc<Owner> {
         let (outbox, queued) = Outbox::new();
         let core = Arc::new(Core {
             cluster: cluster.clone(),
@@ -111,10 +111,8 @@ impl Serf {
         tasks.spawn(coordinates::answer(cluster.clone(), cluster.requests()));
         tasks.spawn(census::answer(cluster.clone(), cluster.requests(), cluster.requests()));
         let owner = Arc::new(Owner { core, tasks: Mutex::new(tasks), flushes: OnceLock::new() });
-        let weak: std::sync::Weak<Owner> = Arc::downgrade(&owner);
-        *slot = Some(weak);
         cluster.add_participant(Arc::<Owner>::downgrade(&owner));
-        Self(owner)
+        owner
     }
 
     /// Subscribes to the events and queries that arrive from now on, including this node's own.
@@ -130,7 +128,8 @@ impl Serf {
     pub(super) fn listener<T>(&self, items: Subscription<T>) -> Listener<T> {
         self.0.flushes.get_or_init(|| {
             let (sender, flushes) = mpsc::unbounded_channel();
-            lock(&self.0.tasks).spawn(receiving::start(Arc::clone(&self.0.core), flushes));
+            let receive = receiving::start(Arc::clone(&self.0.core), flushes);
+            self.0.core.cluster.runtime().enter(|| lock(&self.0.tasks).spawn(receive));
             sender
         });
         Listener { items, _serf: self.clone() }

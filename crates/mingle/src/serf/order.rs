@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::ages::{Ages, has_ended};
 use super::wire::Stamp;
 use crate::cluster::Cluster;
 use crate::disk::batches::BatchFile;
+use crate::host::runtime::sleep;
 use crate::messaging::dispatch::TIME_LIMIT;
 
 /// The time after which no member or network still tries to deliver an event.

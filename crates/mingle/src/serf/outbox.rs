@@ -16,6 +16,7 @@ use super::wire::{Age, AgeAnswer, AgeQuestion, Batch, Stamp, Unstamped};
 use super::{EventReceipt, UserEvent};
 use crate::cluster::Cluster;
 use crate::history::member::Member;
+use crate::host::runtime::sleep;
 use crate::messaging::{CallError, NotSent, Receipt, Received, Requests, Subscriber, Target};
 use crate::queues::fanout::Item;
 use crate::sync::lock;
@@ -121,7 +122,7 @@ impl Outbox {
         let is_for_all = to.is_everybody();
         let (layer, driver) = (cluster.serf(), &cluster.node);
         if is_for_all && !agents.is_empty() {
-            tokio::time::sleep(layer.call(driver, |serf, now| serf.pause(now)).await?).await;
+            sleep(layer.call(driver, |serf, now| serf.pause(now)).await?).await;
         }
         let (mut events, replies): (Vec<_>, Vec<_>) =
             queued.into_iter().map(|it| (it.event, it.reply)).unzip();

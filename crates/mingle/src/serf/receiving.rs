@@ -82,11 +82,22 @@ pub(super) fn start(core: Arc<Core>, flushes: Flushes) -> impl Future<Output = (
     let (cluster, heard) = (&core.cluster, core.cluster.serf().subscribe());
     let batches = Batches { queue: cluster.subscribe(), since: Instant::now() };
     let (unstamped, queries) = (cluster.subscribe(), cluster.requests());
+    let on_end = OnEnd(core);
     async move {
+        let core = &on_end.0;
         // Each subscription is read to its own end, because that of requests comes first.
         tokio::join!(core.events(heard, batches, unstamped, flushes), core.queries(queries));
-        core.incoming.close();
-        core.keys.close();
+        drop(on_end);
+    }
+}
+
+/// Ends the listeners when the task ends, even if its runtime shuts down.
+struct OnEnd(Arc<Core>);
+
+impl Drop for OnEnd {
+    fn drop(&mut self) {
+        self.0.incoming.close();
+        self.0.keys.close();
     }
 }
 

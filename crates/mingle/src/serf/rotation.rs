@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use mingle_serf::{KeyRequest, Step};
 use mingle_wire::{Key, State};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::Instant;
 
 use super::keys::TOO_MANY;
 use super::{KeyReport, Serf};
 use crate::cluster::census::{Census, NotJoined};
 use crate::host;
+use crate::host::runtime::{sleep, sleep_until, timeout};
 
 /// The time in which a member that has left for a restart usually comes back.
 const RESTART: Duration = Duration::from_secs(5);

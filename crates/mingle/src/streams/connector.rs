@@ -1,10 +1,12 @@
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use tracing::warn;
 
+use crate::host::runtime::anywhere;
 use crate::refusals::TARGET;
 use crate::transport::{AnyStream, AnyTransport, PeerIdentity, Transport as _};
 
@@ -44,6 +46,7 @@ impl Connector {
     }
 
     pub(crate) async fn dial(&self, to: SocketAddr) -> io::Result<AnyStream> {
-        self.transport.upgrade().ok_or(io::ErrorKind::NotConnected)?.dial(to).await
+        let transport = self.transport.upgrade().ok_or(io::ErrorKind::NotConnected)?;
+        anywhere(pin!(transport.dial(to))).await
     }
 }

@@ -14,10 +14,10 @@ use mingle_wire::messaging::Opening;
 use mingle_wire::{Polled, Side, StreamDecoder, StreamError, StreamMessage};
 use tokio::io::{AsyncRead as _, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 use tracing::field::{self, Empty};
 use tracing::{Instrument, Span, debug, info_span};
 
+use crate::host::runtime::timeout;
 use crate::host::{self, fill_random};
 use crate::join::admission;
 use crate::packets::buffers::Inbox;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use crate::host::runtime::{sleep, timeout};
 
 /// The time after which another attempt begins.
 pub(super) const PAUSE: Duration = Duration::from_millis(300);

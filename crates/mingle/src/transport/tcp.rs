@@ -11,6 +11,7 @@ use super::redial::redial;
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
 use crate::error::StartError;
+use crate::host::runtime::sleep;
 
 /// Plain TCP. [`Framed`](super::Framed) makes a transport of it.
 #[derive(Debug)]
@@ -89,7 +90,7 @@ impl Dialer for Tcp {
             Err(error) => {
                 // The process has probably run out of file descriptors, so the next attempt would
                 // fail at once.
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_PAUSE).await;
                 Err(error)
             }
         }

@@ -73,7 +73,9 @@ fn check_completeness(member: &Member, began: Duration, report: &Report) {
     failed.retain(|name| name != member.name() && !fleet.runs_of(name).is_empty());
     for step in &report.unfinished {
         let is_excused = match step {
-            Unfinished::Draining { members } | Unfinished::Responses { members } => {
+            Unfinished::Draining { members }
+            | Unfinished::Responses { members }
+            | Unfinished::MemberState { members } => {
                 members.iter().all(|name| failed.iter().any(|other| **name == **other))
             }
             Unfinished::Locks => !failed.is_empty() && fleet.victims.has(COUNCIL, began),

@@ -88,7 +88,12 @@ impl Export {
             .with_target(false)
             .with_threads(false)
             .with_tracked_inactivity(false)
-            .with_filter(Targets::new().with_target("mingle", LevelFilter::INFO))
+            // The node's span lasts for as long as the agent, whose resource has the same name.
+            .with_filter(
+                Targets::new()
+                    .with_target("mingle", LevelFilter::INFO)
+                    .with_target("mingle::node", LevelFilter::OFF),
+            )
     }
 
     /// Starts the export.

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use mingle_proto::Node;
 use mingle_wire::{Alive, Dead, Message, State};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::driver::notices::{self, Notice, Packet};
 use crate::history::member::Member;
 use crate::host::random;
+use crate::host::runtime::timeout_at;
 
 /// The first dialect that has notices.
 pub(super) const DIALECT: u8 = 4;

@@ -2,46 +2,16 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::{broadcast, oneshot};
+use tokio::sync::broadcast;
 use tokio::time::Instant;
 
 use super::report::{Report, Unfinished};
 use crate::driver::notices::Confirmation;
 use crate::error::LeaveError;
 use crate::sync::{Flag, lock};
-
-/// A feature that takes part in shutdowns. No method may block.
-/// This is for mingle's own crates, and may change with any version.
-pub trait Participant: Send + Sync {
-    /// Reads the state of a member again, before this node confirms that it knows of its departure.
-    fn on_departure(&self, _member: &str) {}
-
-    /// Returns `true` if other members route traffic to this node.
-    fn needs_draining(&self) -> bool {
-        false
-    }
-
-    /// Returns `true` until all locks are known to be released.
-    fn holds_locks(&self) -> bool {
-        false
-    }
-
-    /// Begins to release all locks.
-    fn release_locks(&self) {}
-
-    /// Returns `true` while waiting can still get a lock released.
-    fn is_releasing(&self) -> bool {
-        false
-    }
-
-    /// Begins to pass received events to their listeners. The channel closes when that is done.
-    fn flush_events(&self) -> Option<oneshot::Receiver<()>> {
-        None
-    }
-}
 
 pub(crate) struct Departure {
     pub(super) has_begun: AtomicBool,
@@ -52,7 +22,6 @@ pub(crate) struct Departure {
     pub(super) ended: Flag,
     /// Created on first use, because the channel reserves its memory.
     confirmations: OnceLock<broadcast::Sender<Confirmation>>,
-    participants: Mutex<Vec<Weak<dyn Participant>>>,
     /// The members that have recently told this node of their departure, the oldest first.
     predecessors: Mutex<VecDeque<(Arc<str>, Instant)>>,
 }
@@ -77,14 +46,12 @@ impl Departure {
             outcome: OnceLock::new(),
             ended: Flag::new(),
             confirmations: OnceLock::new(),
-            participants: Mutex::default(),
             predecessors: Mutex::default(),
         }
     }
 
     /// Notes that a member departs. Returns `true` if this node stays.
     pub(crate) fn on_notice(&self, member: &str) -> bool {
-        self.participants().iter().for_each(|it| it.on_departure(member));
         let mut predecessors = lock(&self.predecessors);
         predecessors.retain(|(name, _)| **name != *member);
         if predecessors.len() == MAX_PREDECESSORS {
@@ -110,16 +77,6 @@ impl Departure {
         let all = lock(&self.predecessors);
         let recent = all.iter().filter(|(_, at)| at.elapsed() < SPREADING);
         recent.map(|(name, _)| Arc::clone(name)).collect()
-    }
-
-    pub(super) fn add(&self, participant: Weak<dyn Participant>) {
-        let mut all = lock(&self.participants);
-        all.retain(|it| it.strong_count() > 0);
-        all.push(participant);
-    }
-
-    pub(super) fn participants(&self) -> Vec<Arc<dyn Participant>> {
-        lock(&self.participants).iter().filter_map(Weak::upgrade).collect()
     }
 }
 

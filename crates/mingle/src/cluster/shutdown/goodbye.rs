@@ -8,7 +8,7 @@ use std::sync::Arc;
 use mingle_proto::RequestError;
 use mingle_wire::State;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::canvass::{Canvass, Goal, own_claim};
 use super::report::Unfinished;
@@ -16,6 +16,7 @@ use super::schedule::wait_until;
 use crate::cluster::Cluster;
 use crate::driver::Command;
 use crate::error::LeaveError;
+use crate::host::runtime::timeout_at;
 
 /// The most names in a receipt.
 const MAX_CONFIRMED: usize = 3;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::canvass::{Canvass, Goal, can_confirm};
 use super::report::Unfinished;
@@ -14,6 +13,7 @@ use crate::cluster::Cluster;
 use crate::cluster::census::Census;
 use crate::driver::Command;
 use crate::history::member::Member;
+use crate::host::runtime::{JoinSet, timeout_at};
 use crate::replication::LastWrites;
 
 /// The longest wait for members that had the replica, but no longer respond.

@@ -11,21 +11,21 @@ mod steps;
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Weak;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use mingle_proto::RequestError;
 use tokio::sync::oneshot;
-use tokio::time::timeout_at;
 
-use self::departure::{Outcome, Participant};
+use self::departure::Outcome;
 use self::report::{Report, Unfinished};
 use self::schedule::Schedule;
 use self::steps::{Application, Mode};
 use super::{Cluster, LeaveReceipt};
 use crate::driver::Command;
 use crate::error::LeaveError;
+use crate::history::stop::StopReason;
+use crate::host::runtime::timeout_at;
 
 /// Shutting down.
 impl Cluster {
@@ -47,12 +47,6 @@ impl Cluster {
     #[doc(hidden)]
     pub async fn leave_within(&self, limit: Duration) -> Report {
         self.depart(Some(limit)).await.into_report()
-    }
-
-    /// This is for mingle's own crates, and may change with any version.
-    #[doc(hidden)]
-    pub fn add_participant(&self, participant: Weak<dyn Participant>) {
-        self.layers.departure.add(participant);
     }
 
     pub(super) async fn leave_once(&self) -> Result<LeaveReceipt, LeaveError> {
@@ -97,7 +91,7 @@ impl Cluster {
         } else {
             Box::pin(steps::run(&self, &schedule, Mode::Shutdown, application)).await;
         }
-        self.node.shared.lifetime.stop.settle(true);
+        self.node.shared.lifetime.request_stop(StopReason::ShutDown);
     }
 }
 

@@ -56,6 +56,11 @@ pub enum Unfinished {
     Events,
     /// Other members may see this node as failed instead of left.
     Leave(LeaveError),
+    /// Some readers may not have received the last changes of this node's [state](crate::member_state).
+    MemberState {
+        /// The readers, ordered by name.
+        members: Vec<Arc<str>>,
+    },
 }
 
 impl fmt::Display for Report {
@@ -86,6 +91,9 @@ impl fmt::Display for Unfinished {
             Self::Locks => f.write_str("locks may stay held until their TTL expires"),
             Self::Events => f.write_str("received events may not have reached their listeners"),
             Self::Leave(error) => error.fmt(f),
+            Self::MemberState { members } => {
+                write!(f, "the last member state may not have reached {}", list(members))
+            }
         }
     }
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use mingle_proto::Config;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
+
+use crate::host::runtime::sleep_until;
 
 /// The time at which each step ends at the latest.
 pub(super) struct Schedule {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mingle_proto::RequestError;
 use mingle_wire::State;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::canvass::{self, Canvass, Goal};
@@ -16,6 +16,7 @@ use super::report::Unfinished;
 use super::schedule::{Schedule, wait_until};
 use super::{goodbye, handover};
 use crate::cluster::Cluster;
+use crate::host::runtime::{sleep_until, timeout, timeout_at};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -65,7 +66,7 @@ pub(super) async fn run(
     }
     // Events arrive until the node has left, and their senders count them as delivered.
     if mode == Mode::Shutdown {
-        for participant in cluster.layers.departure.participants() {
+        for participant in cluster.layers.features.all() {
             if let Some(flushed) = participant.flush_events()
                 && timeout_at(schedule.end, flushed).await.is_err()
             {
@@ -85,7 +86,7 @@ async fn prepare(
     application: Option<Application>,
 ) -> Vec<Unfinished> {
     let (messaging, mut unfinished) = (&cluster.layers.messaging, Vec::new());
-    let participants = cluster.layers.departure.participants();
+    let participants = cluster.layers.features.all();
     finish_joining(cluster, schedule.draining).await;
     let was_alone = cluster.node.shared.published.live_others().is_empty();
     let mut given_up = messaging.in_flight.callers(&cluster.node.shared.published);
@@ -107,10 +108,14 @@ async fn prepare(
 
     let holds_locks = || participants.iter().any(|it| it.holds_locks());
     let end = if holds_locks() { schedule.delivery } else { schedule.delivery_without_locks };
-    let (responses, writes) = tokio::join!(
-        deliver_responses(cluster, end, &given_up),
-        handover::run(cluster, end, was_alone)
-    );
+    // Members fetch the data of features with requests, whose responses must arrive too.
+    let responses = async {
+        for delivery in participants.iter().filter_map(|it| Arc::clone(it).deliver(end)) {
+            unfinished.extend(delivery.await);
+        }
+        deliver_responses(cluster, end, &given_up).await
+    };
+    let (responses, writes) = tokio::join!(responses, handover::run(cluster, end, was_alone));
     unfinished.extend(responses.into_iter().chain(writes));
 
     participants.iter().for_each(|it| it.release_locks());

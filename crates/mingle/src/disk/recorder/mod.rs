@@ -12,6 +12,7 @@ use mingle_proto::{Begin, End, Input, Instant, Journal, Node, Origin, Output, Ro
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
+use crate::host::runtime::timeout;
 use crate::host::{self, Clock};
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -164,7 +165,7 @@ impl Recorder {
         self.flush();
         let Some(Writer { jobs, ended, .. }) = self.writer.take() else { return };
         drop(jobs);
-        if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
+        if timeout(STOP_TIMEOUT, ended).await.is_err() {
             warn!(
                 target: TARGET,
                 "the end of the recording was not written in time, because the disk is slow"

@@ -23,6 +23,7 @@ use self::supplement::Supplement;
 use self::writer::{Changes, Members, Retry, Writer};
 use crate::error::StartError;
 use crate::history::roll::{Entries, Entry};
+use crate::host::runtime::timeout;
 use crate::host::{self, files};
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
@@ -309,7 +310,7 @@ impl StateSaver {
     pub(crate) async fn stop(mut self) {
         self.changes.stop();
         let Some(ended) = self.ended.take() else { return };
-        if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
+        if timeout(STOP_TIMEOUT, ended).await.is_err() {
             warn!(
                 target: TARGET,
                 "the last state was not written in time, because the disk is slow"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mingle_wire::Incarnation;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::folder::Folder;
@@ -12,6 +12,7 @@ use super::saved::{Saved, unix_seconds};
 use super::supplement::Supplement;
 use super::{SaveReply, Status};
 use crate::host;
+use crate::host::runtime::timeout_at;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::sync::lock;

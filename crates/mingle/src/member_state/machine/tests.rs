@@ -1,4 +1,3 @@
-use super::super::messages::encode;
 use super::*;
 
 const LATER: Duration = Duration::from_secs(3600);

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use mingle_rumor::Machine;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use super::receipt::{Receipt, recipients};
 use super::topics::TopicMessage;
+use crate::host::runtime::timeout;
 use crate::messaging::Target;
 use crate::messaging::dispatch::Dispatch;
 use crate::messaging::error::{CallError, NotSent, Unclear};

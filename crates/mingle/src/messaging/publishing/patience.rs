@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::time::timeout;
 
 use crate::history::member::Member;
+use crate::host::runtime::timeout;
 use crate::messaging::failover::SHARES;
 
 /// The milliseconds of silence after which a message also takes another route.

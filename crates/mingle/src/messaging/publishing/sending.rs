@@ -9,7 +9,6 @@ use mingle_proto::{Instant, RequestError};
 use mingle_wire::Receivers;
 use mingle_wire::messaging::{Audience, Body, Publication, Purpose};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 
 use super::kept;
 use super::patience::Patience;
@@ -17,6 +16,7 @@ use super::receipt::{Receipt, recipients};
 use super::transfer::{Forwarding, Id, LocalCopy};
 use crate::driver::{Command, Handle};
 use crate::history::member::Member;
+use crate::host::runtime::{JoinSet, timeout};
 use crate::messaging::dispatch::Dispatch;
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::payload::Payload;
@@ -156,7 +156,7 @@ async fn send_to_each(
     deadline: Instant,
     receipt: &mut Receipt,
 ) {
-    let mut running = tokio::task::JoinSet::new();
+    let mut running = JoinSet::new();
     for member in members {
         let (dispatch, member, payload) = (dispatch.clone(), Arc::clone(member), payload.clone());
         running.spawn(async move {

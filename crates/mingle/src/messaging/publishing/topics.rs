@@ -10,6 +10,7 @@ use mingle_wire::messaging::{Body, Outcome, Publication};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::host::runtime::spawn;
 use crate::messaging::payload::Payload;
 use crate::messaging::sessions::reply::ReplyTo;
 use crate::queues::fanout::{Queued, Subscription, Topic};
@@ -198,7 +199,7 @@ impl Channel {
             }
             None if is_full => {
                 *waiting = Some(VecDeque::from([(message, source)]));
-                tokio::spawn(Arc::clone(self).deliver_waiting(Arc::clone(shared)));
+                spawn(Arc::clone(self).deliver_waiting(Arc::clone(shared)));
             }
             None => {
                 self.publish(shared, message);

@@ -13,13 +13,12 @@ use mingle_wire::messaging::{Audience, Body, Opening, Publication, Received, Tra
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::patience::{Bypass, Patience};
 use super::topics::{Topics, payload};
 use crate::history::member::Member;
+use crate::host::runtime::{JoinSet, sleep, timeout};
 use crate::messaging::record_streams::bytes::ByteStream;
 use crate::messaging::record_streams::dialing;
 use crate::shared::Shared;

@@ -7,11 +7,11 @@ use mingle_wire::messaging::{Accepted, Opening, SALT};
 use mingle_wire::{Ack, DecodeError, Parties, Side, StreamMessage, memberlist};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
 use tracing::debug;
 
 use super::bytes::ByteStream;
 use super::records::{Agreed, Records};
+use crate::host::runtime::timeout;
 use crate::messaging::Messaging;
 use crate::messaging::publishing::transfer;
 use crate::messaging::sessions::serving::Serving;

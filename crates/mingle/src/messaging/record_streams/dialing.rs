@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use mingle_wire::messaging::{Accepted, Keying, Opening, SALT};
 use mingle_wire::{Parties, Side, StreamMessage, memberlist};
-use tokio::time::timeout;
 use tracing::field::Empty;
 use tracing::info_span;
 
 use super::records::{Agreed, Records};
 use crate::history::member::Member;
+use crate::host::runtime::timeout;
 use crate::messaging::error::NotSent;
 use crate::random::entropy;
 use crate::shared::Shared;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use mingle_wire::messaging::Purpose;
-use tokio::task::JoinSet;
 
 use super::window::{self, Window};
+use crate::host::runtime::JoinSet;
 use crate::messaging::Exchange;
 use crate::messaging::dispatch::{Dispatch, undecodable};
 use crate::messaging::error::{CallError, NotSent};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+
+use crate::host::runtime::timeout;
 
 /// The most calls that start at once.
 pub(super) const SIZE: usize = 96;

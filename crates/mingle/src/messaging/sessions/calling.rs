@@ -12,13 +12,14 @@ use mingle_messaging::{Caller, End, Outgoing};
 use mingle_proto::Instant;
 use mingle_wire::messaging::{Body, Frame, Opening, Outcome, Purpose, frames};
 use tokio::sync::oneshot;
-use tokio::time::{Sleep, sleep_until};
+use tokio::time::Sleep;
 use tracing::debug;
 
 use super::PING;
 use super::frames::{Ended, FrameStream};
 use super::watchdog::{Alarm, Watchdog};
 use crate::history::member::Member;
+use crate::host::runtime::sleep_until;
 use crate::messaging::error::{NotSent, Unclear};
 use crate::messaging::failover::Progress;
 use crate::messaging::payload::Payload;

@@ -8,12 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use mingle_messaging::{Answer, Event, Incoming};
 use mingle_wire::messaging::{Body, Outcome, Purpose, frames};
-use tokio::time::timeout;
 
 use super::frames::{Ended, FrameStream};
 use super::in_flight::Caller;
 use super::reply::{IncomingRequest, ReplyTo};
 use super::served::Served;
+use crate::host::runtime::timeout;
 use crate::messaging::Messaging;
 use crate::messaging::payload::Payload;
 use crate::messaging::publishing::topics::TopicMessage;

@@ -7,10 +7,11 @@ use std::time::Duration;
 use mingle_proto::{ExchangeEnd, Via};
 use mingle_wire::{Ack, DecodeError, Parties, SeqNo, StreamError, StreamMessage, memberlist};
 use tokio::io::AsyncWriteExt;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::{KEEPS, REFUSED};
+use crate::host::runtime::timeout;
 use crate::stats::Tally;
 use crate::streams::exchange::{Detail, Open, Outcome, ReadError};
 

@@ -15,12 +15,13 @@ use mingle_wire::{
 };
 use tokio::io::{AsyncWrite as _, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::info_span;
 
 use super::{Delivery, DeliverySender, FIRST, KEEPS, Outgoing, Peer, REFUSED, Streams};
 use crate::error::SendError;
+use crate::host::runtime::timeout;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{MAX_DIRECT, MESSAGES, Open, Outcome, ReadError, connect};

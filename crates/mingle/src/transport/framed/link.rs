@@ -14,9 +14,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::Instant;
 
 use super::outbox::{Link, Outbox};
+use crate::host::runtime::{sleep_until, timeout};
 use crate::sync::lock;
 use crate::transport::retention::{LINGER, Need, Tenure};
 

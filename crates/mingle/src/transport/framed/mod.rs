@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::yield_now;
-use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::inbox::Inbox;
@@ -27,7 +26,9 @@ use super::names::displaced;
 use super::peers::Peers;
 use super::refusal::{Explained, Failures};
 use super::retention::Retention;
+use super::tasks::Tasks;
 use super::{Dialer, Directory, PeerIdentity, Transport};
+use crate::host::runtime::{sleep, timeout};
 use crate::random::entropy;
 use crate::refusals::Refused;
 use crate::sync::lock;
@@ -69,7 +70,7 @@ struct Inner<D: Dialer> {
     peers: Mutex<Peers<Arc<Outbox>>>,
     retention: Retention,
     inbox: Inbox,
-    running: watch::Receiver<()>,
+    tasks: Tasks,
 }
 
 /// The most accepted streams that are not open yet.
@@ -89,7 +90,7 @@ impl<D: Dialer> Framed<D> {
     /// Panics outside of a tokio runtime.
     #[must_use]
     pub fn new(dialer: D) -> Self {
-        let (running, stopped) = watch::channel(());
+        let (running, tasks) = Tasks::new();
         let (sender, accepted) = mpsc::channel(MAX_ACCEPTED);
         let (peers, inbox) = (Mutex::default(), Inbox::default());
         let place = dialer.directory().and_then(|directory| directory.own());
@@ -101,7 +102,7 @@ impl<D: Dialer> Framed<D> {
             peers,
             retention: Retention::default(),
             inbox,
-            running: stopped,
+            tasks,
         });
         inner.spawn(accept_all(Arc::clone(&inner), sender));
         Self { inner, accepted: tokio::sync::Mutex::new(accepted), _running: running }
@@ -156,6 +157,7 @@ impl<D: Dialer> Transport for Framed<D> {
     }
 
     fn advertise(&self, address: SocketAddr) {
+        self.inner.tasks.adopt_span();
         self.inner.own.get_or_init(|| address);
     }
 
@@ -203,7 +205,7 @@ impl<D: Dialer> Transport for Framed<D> {
 impl<D: Dialer> Inner<D> {
     /// Runs a task until the transport is dropped.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        super::tasks::spawn(&self.running, Box::pin(work));
+        self.tasks.spawn(Box::pin(work));
     }
 
     fn begin_dialling(self: &Arc<Self>, outbox: Arc<Outbox>, to: SocketAddr) {

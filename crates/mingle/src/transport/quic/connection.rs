@@ -9,10 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quinn::{Connection, ConnectionError, SendDatagramError, TransportErrorCode, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tokio_rustls::rustls::AlertDescription;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
+use crate::host::runtime::{sleep, timeout};
 use crate::refusals::OWN_NAME;
 use crate::transport::names::Names;
 use crate::transport::refusal::Explained;

@@ -14,7 +14,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use quinn::{Endpoint, EndpointConfig, Incoming, TokioRuntime, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio::time::timeout;
 use tokio_rustls::rustls::{self, Side};
 
 use super::binding::{self, BindFailure};
@@ -24,11 +23,13 @@ use super::peers::Peers;
 use super::redial::redial;
 use super::refusal::Failures;
 use super::retention::Retention;
+use super::tasks::Tasks;
 use super::tls::authority::Handshake;
 use super::{Directory, Identity, PeerIdentity, Transport};
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
 use crate::error::StartError;
+use crate::host::runtime::timeout;
 use crate::refusals::Refused;
 use crate::sync::lock;
 use connection::{Link, Peer, Sent, in_words, is_abandoned};
@@ -71,7 +72,7 @@ struct Inner {
     /// Limits the handshakes that are repeated, because each attempt costs a peer that is only slow.
     redials: Semaphore,
     streams: mpsc::Sender<(Stream, SocketAddr)>,
-    running: watch::Receiver<()>,
+    tasks: Tasks,
 }
 
 /// The most accepted streams that wait for the node.
@@ -138,7 +139,7 @@ impl Quic {
         let server = Some(identity.current().map_err(refused)?.quic.0.clone());
         let endpoint = Endpoint::new(config, server, socket, Arc::new(TokioRuntime));
         let (streams, accepted) = mpsc::channel(MAX_ACCEPTED);
-        let (running, stopped) = watch::channel(());
+        let (running, tasks) = Tasks::new();
         let inner = Arc::new(Inner {
             endpoint: endpoint.map_err(refused)?,
             local_addr,
@@ -150,7 +151,7 @@ impl Quic {
             failures: Failures::default(),
             redials: Semaphore::new(MAX_REDIALS),
             streams,
-            running: stopped,
+            tasks,
         });
         inner.spawn(accept_all(Arc::clone(&inner)));
         let identity = inner.identity.clone();
@@ -215,6 +216,10 @@ impl Transport for Quic {
         true
     }
 
+    fn advertise(&self, _: SocketAddr) {
+        self.inner.tasks.adopt_span();
+    }
+
     fn keep_connections(&self, neighbours: &[SocketAddr]) {
         self.inner.retention.keep(neighbours);
     }
@@ -247,7 +252,7 @@ impl Transport for Quic {
 impl Inner {
     /// Runs a task until the transport is dropped.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        super::tasks::spawn(&self.running, Box::pin(work));
+        self.tasks.spawn(Box::pin(work));
     }
 
     /// Does something with the state of a peer.

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tokio_rustls::rustls::Side;
 
 use super::connection::{Link, Peer};
+use crate::host::runtime::sleep_until;
 use crate::sync::lock;
 use crate::transport::peers::Peers;
 use crate::transport::retention::{LINGER, Need, Retention};

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
-use tokio::time::timeout;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;
 use tokio_rustls::rustls::client::{Resumption, WantsClientCert, WebPkiServerVerifier};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -16,6 +15,7 @@ use tokio_rustls::rustls::{ClientConfig, ConfigBuilder, Error, RootCertStore, Si
 use super::renewal::{PAUSE, Renewal};
 use super::verifier::AnyName;
 use super::{Chain, IdentityError, causes, chain, fast_provider, pem};
+use crate::host::runtime::{sleep, timeout};
 use crate::transport::refusal::Explained;
 
 /// The authorities in a file, or those of the system. They are read again when they change.
@@ -91,7 +91,7 @@ impl Authority {
     pub(in crate::transport) async fn keep_fresh<T>(&self) -> T {
         loop {
             self.renew();
-            tokio::time::sleep(PAUSE).await;
+            sleep(PAUSE).await;
         }
     }
 

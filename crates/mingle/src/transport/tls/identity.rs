@@ -3,7 +3,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 use std::{fmt, io};
 
-use tokio::time::sleep;
 use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::{AlertDescription, ClientConfig, Error, ServerConfig, Side};
 
@@ -11,6 +10,7 @@ use super::authority::{LAST_SECOND, Roots};
 use super::renewal::{PAUSE, Renewal};
 use super::verifier::AnyName;
 use super::{Authority, Chain, causes, chain, fast_provider, names, pem};
+use crate::host::runtime::sleep;
 use crate::sync::lock;
 
 /// A node's certificate and private key, and the authority that issues those of all members.

@@ -8,13 +8,13 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, ServerConfig, Side};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::authority::Handshake;
 use super::causes::in_words;
+use crate::host::runtime::timeout;
 use crate::transport::refusal::Explained;
 
 /// An encrypted stream. It fails once the peer's certificate has expired, or its authority is no

@@ -20,6 +20,7 @@ use super::trust::Trust;
 use super::{Tokens, Url};
 use crate::addresses::host_port::Host;
 use crate::addresses::resolver::Resolver;
+use crate::host::runtime::spawn;
 use crate::random::entropy;
 use crate::transport::any::Duplex;
 use crate::transport::redial::redial;
@@ -115,7 +116,7 @@ async fn send(
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     // It ends with the answer, or when the caller no longer waits for it.
-    tokio::spawn(connection.with_upgrades());
+    spawn(connection.with_upgrades());
     sender.send_request(request).await.map_err(|error| {
         if let Some(why) = Explained::of(&error) {
             return why.clone().into_error(io::ErrorKind::PermissionDenied);

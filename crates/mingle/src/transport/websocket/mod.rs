@@ -16,8 +16,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use tokio::sync::{Mutex, Semaphore, mpsc};
-use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::timeout;
+use tokio::task::JoinHandle;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tracing::{debug, warn};
 
@@ -29,6 +28,7 @@ use super::refusal::Explained;
 use super::tls::Authority;
 use super::{Dialer, Directory, Identity, IdentityError};
 use crate::addresses::resolver::Resolver;
+use crate::host::runtime::{JoinSet, sleep, spawn, timeout};
 use client::Client;
 use route::{Arrival, MAX_ARRIVALS};
 use stream::Socket;
@@ -186,7 +186,7 @@ impl WebSocket {
             );
         }
         let address = listener.local_addr();
-        let task = tokio::spawn(listen(Arc::new(listener), self.route.clone()));
+        let task = spawn(listen(Arc::new(listener), self.route.clone()));
         self.listener = Some(Listener { address, task });
         self
     }
@@ -204,7 +204,7 @@ async fn listen<D: Dialer>(listener: Arc<D>, route: Route) {
             Ok(accepted) => accepted,
             Err(error) => {
                 debug!(%error, "can't accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };

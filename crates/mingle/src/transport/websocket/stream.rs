@@ -17,11 +17,12 @@ use bytes::{Buf, Bytes};
 use futures_util::{Sink, Stream as _};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::Instant;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
+use crate::host::runtime::{spawn, timeout, timeout_at};
 use crate::sync::lock;
 use crate::transport::any::Duplex;
 
@@ -85,7 +86,7 @@ impl Socket {
         }));
         let (alive, dropped) = oneshot::channel();
         let silence = if role == Role::Client { PING_AFTER } else { PING_AFTER + LISTENER_WAITS };
-        tokio::spawn(keep_open(Arc::clone(&state), silence, dropped));
+        spawn(keep_open(Arc::clone(&state), silence, dropped));
         Self { state, _alive: alive }
     }
 
