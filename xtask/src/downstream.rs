@@ -12,7 +12,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::shell::{cargo, oldest_rust, packages, root, run as shell, target_folder};
+use crate::shell::{cargo, command, oldest_rust, packages, root, run as shell, target_folder};
 use crate::tools;
 
 /// Builds and runs each program with the newest versions of its dependencies, and again with the
@@ -46,9 +46,27 @@ pub(crate) fn run() -> Result<()> {
         let program = explained("docs/guides/library/tower.md", file)?;
         program.run(command, "", Path::new("rustc")).context(file)?;
     }
+    lean().context("the lean build")?;
     let guide = testing()?;
     println!("{} without exact replay", guide.page);
     guide.run("test", "", Path::new("rustc")).context(guide.page)
+}
+
+/// Runs a node without optional parts in a cluster with a full one. In the workspace, other packages
+/// enable those parts.
+fn lean() -> Result<()> {
+    println!("a program with mingle-core and a peer with mingle");
+    let (target, folder) = (target_folder().join("downstream"), tempfile::tempdir()?);
+    let built = target.join(format!("debug/downstream{}", std::env::consts::EXE_SUFFIX));
+    let lean =
+        explained("docs/guides/library/features.md", "crates/core/tests/downstream/lean.rs")?;
+    lean.run("build", "", Path::new("rustc"))?;
+    fs::copy(&built, folder.path().join("lean"))?;
+    let full = explained("docs/start/library.md", "crates/core/tests/downstream/full.rs")?;
+    full.run("build", "", Path::new("rustc"))?;
+    shell(command(built).arg(folder.path().join("lean")))?;
+    let filters = ["test", "--quiet", "-p", "mingle-serf-core", "--lib", "filter::tests"];
+    shell(cargo(filters).env("CARGO_TARGET_DIR", target))
 }
 
 struct Program {
@@ -150,13 +168,14 @@ fn oldest_versions() -> Result<String> {
 }
 
 /// The packages of the library.
-const LIBRARY: [&str; 4] = ["mingle", "mingle-proto", "mingle-serf", "mingle-wire"];
+const LIBRARY: [&str; 4] = ["mingle-core", "mingle-proto", "mingle-serf-core", "mingle-wire"];
 
 /// Returns the manifest line that pins a dependency to its lowest version. Returns `None` for
 /// development dependencies, for optional ones, which these programs do not use, and for our own
 /// packages.
 fn pin(dependency: &Value) -> Option<String> {
-    let is_optional = dependency["optional"] == true;
+    let in_mingle = ["hickory-resolver", "once_cell", "regex"].map(Value::from);
+    let is_optional = dependency["optional"] == true && !in_mingle.contains(&dependency["name"]);
     if !dependency["kind"].is_null() || dependency["source"].is_null() || is_optional {
         return None;
     }

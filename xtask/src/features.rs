@@ -30,12 +30,12 @@ pub(crate) fn check(options: &Options) -> Result<()> {
     let rustc = tools::rustc(&oldest_rust("mingle-agent")?)?;
     for package in packages()? {
         let name = package["name"].as_str().context("a package has no name")?;
-        // The agent passes its features on to its parts.
-        if name.starts_with("mingle-agent-") {
+        // The agent passes its features on to its parts, and `mingle` to its core.
+        if name.starts_with("mingle-agent-") || name == "mingle" {
             continue;
         }
         let features = package["features"].as_object().context("no table of features")?;
-        let none = ["mingle", "mingle-agent", "mingle-sim"].contains(&name).then_some("");
+        let none = ["mingle-core", "mingle-agent", "mingle-sim"].contains(&name).then_some("");
         let is_wanted = options.all || !(options.none || name == "mingle-agent");
         let alone = features.keys().filter(|_| is_wanted);
         for feature in none.into_iter().chain(alone.map(String::as_str)) {

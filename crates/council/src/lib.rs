@@ -43,6 +43,9 @@
 //!   and longer if the voters are distant or this node has never reached them. A council that is
 //!   only slow causes [`Error::TimedOut`].
 
+// A program that uses `mingle-core` must not get the optional parts through this crate.
+extern crate mingle_core as mingle;
+
 mod calendar;
 mod client;
 mod clock;

@@ -54,6 +54,9 @@
 //! byte for every three listed checks. Serf agents and nodes older than mingle 0.3 see this tag as
 //! `mingle._svc`, and report a member update for each change.
 
+// A program that uses `mingle-core` must not get the optional parts through this crate.
+extern crate mingle_core as mingle;
+
 mod metrics;
 mod services;
 mod shared;

@@ -39,6 +39,9 @@
 //! There is no compare-and-set, because two members can always write concurrently. For mutual
 //! exclusion, use a lock from `mingle-council`.
 
+// A program that uses `mingle-core` must not get the optional parts through this crate.
+extern crate mingle_core as mingle;
+
 mod entry;
 mod store;
 mod watch;

@@ -42,6 +42,7 @@ pub(super) const NO_AGENT: &[&str] =
     &[":!crates/agent/src", ":!crates/agent-*", ":!crates/agent/tests", ":!e2e"];
 pub(super) const NO_SIMULATOR: &[&str] = &[":!crates/sim/src", ":!crates/sim/scenarios"];
 pub(super) const NO_LIBRARY: &[&str] = &[
+    ":!crates/core",
     ":!crates/mingle",
     ":!crates/store",
     ":!crates/council",
@@ -140,7 +141,12 @@ const LINTS: &[Step] = &[
     step(
         "features",
         "cargo xtask features",
-        &[&["crates/mingle/src", "crates/services/src", "crates/*/Cargo.toml"]],
+        &[&[
+            "crates/core/src",
+            "crates/serf-core/src",
+            "crates/services/src",
+            "crates/*/Cargo.toml",
+        ]],
     ),
     step("systems", "cargo xtask systems", &[CRATES, NO_TESTS]),
     step("deny", "cargo xtask deny", &[]),
@@ -176,6 +182,7 @@ const LIBRARY: &[Step] = &[
             &[
                 "docs/start/library.md",
                 "docs/guides/library/embedding.md",
+                "docs/guides/library/features.md",
                 "docs/guides/library/testing.md",
                 "docs/guides/library/tower.md",
             ],

@@ -212,7 +212,7 @@ fn only_the_steps_that_a_file_cannot_break_ignore_it() {
     let files = [
         ("crates/proto/src/law.rs", "features types"),
         ("crates/new/src/lib.rs", "features types"),
-        ("crates/mingle/src/lib.rs", "types worlds guard"),
+        ("crates/core/src/lib.rs", "types worlds guard"),
         ("crates/agent-daemon/page/dom.js", "features test worlds swarm guard downstream"),
         ("crates/sim/src/lib.rs", "features types python clients api e2e swarm downstream"),
     ];

@@ -138,7 +138,7 @@ impl Patch {
 
 /// The sources that a mutation may change, each with the command that must notice it.
 const FOLDERS: [(&str, Search); 7] = [
-    ("crates/serf/src/", Search::Serf),
+    ("crates/serf-core/src/", Search::Serf),
     ("crates/catalogue/src/", Search::Services),
     ("crates/proto/src/", Search::Swarm),
     ("crates/wire/src/", Search::Swarm),

@@ -7,12 +7,13 @@ use super::finding::Finding;
 use super::packages::{Kind, Package};
 
 /// The packages that use no clock, entropy or I/O.
-pub(super) const PURE: [&str; 8] = [
+pub(super) const PURE: [&str; 9] = [
     "mingle-catalogue",
     "mingle-leases",
     "mingle-wire",
     "mingle-proto",
     "mingle-serf",
+    "mingle-serf-core",
     "mingle-messaging",
     "mingle-reconcile",
     "mingle-rumor",
@@ -24,33 +25,36 @@ const CORE: &str = "mingle-agent-core";
 const DAEMON: &str = "mingle-agent-daemon";
 
 /// The packages of the workspace, each with those that it may depend on.
-const ALLOWED: [(&str, &[&str]); 23] = [
+const ALLOWED: [(&str, &[&str]); 25] = [
     ("mingle-wire", &[]),
     ("mingle-proto", &["mingle-wire"]),
-    ("mingle-serf", &["mingle-wire", "mingle-proto"]),
+    ("mingle-serf-core", &["mingle-wire", "mingle-proto"]),
+    ("mingle-serf", &["mingle-serf-core"]),
     ("mingle-messaging", &["mingle-wire", "mingle-proto"]),
     ("mingle-reconcile", &["mingle-proto"]),
     ("mingle-rumor", &["mingle-proto", "mingle-reconcile"]),
     ("mingle-leases", &[]),
-    ("mingle-council", &["mingle", "mingle-leases", "mingle-test"]),
-    ("mingle-store", &["mingle", "mingle-test"]),
+    ("mingle-council", &["mingle-core", "mingle", "mingle-leases", "mingle-test"]),
+    ("mingle-store", &["mingle-core", "mingle", "mingle-test"]),
     ("mingle-catalogue", &[]),
-    ("mingle-services", &["mingle", "mingle-catalogue", "mingle-test"]),
+    ("mingle-services", &["mingle-core", "mingle", "mingle-catalogue", "mingle-test"]),
     // Its swarm tests the crates on top of the library, and their tests use it in turn.
     (
         "mingle-test",
         &["mingle", "mingle-store", "mingle-council", "mingle-services", "mingle-wire"],
     ),
+    ("mingle", &["mingle-core", "mingle-wire", "mingle-proto", "mingle-test"]),
+    // The examples in its documentation use the name `mingle`.
     (
-        "mingle",
+        "mingle-core",
         &[
             "mingle-wire",
             "mingle-proto",
-            "mingle-serf",
+            "mingle-serf-core",
             "mingle-messaging",
             "mingle-reconcile",
             "mingle-rumor",
-            "mingle-test",
+            "mingle",
         ],
     ),
     // The simulator is only for tests, which replay an agent's recordings.
@@ -121,7 +125,7 @@ pub(super) fn direction(packages: &[Package]) -> Vec<Finding> {
 }
 
 /// The packages that the pure ones may depend on outside of tests.
-const TRUSTED: [&str; 16] = [
+const TRUSTED: [&str; 17] = [
     "aes-gcm",
     "bytes",
     "crc32fast",
@@ -131,6 +135,7 @@ const TRUSTED: [&str; 16] = [
     "libm",
     "mingle-proto",
     "mingle-reconcile",
+    "mingle-serf-core",
     "mingle-wire",
     "postcard",
     "regex",

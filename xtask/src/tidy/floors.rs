@@ -40,7 +40,7 @@ const DAEMON: Floors = Floors {
 
 /// Membership begins with `events`, so it knows neither messaging nor replication.
 const LIBRARY: Floors = Floors {
-    src: "crates/mingle/src/",
+    src: "crates/core/src/",
     order: "member_state serf rumors cluster serf_layer messaging replication placement \
             events tags driver disk streams shared packets user_messages history join registry transport \
             refusals random error encryption addresses queues stats metrics meta histogram durable host ring sync",

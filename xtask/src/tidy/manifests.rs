@@ -125,7 +125,7 @@ const BANS: [&str; 7] = [
     "crates/leases/clippy.toml",
     "crates/wire/clippy.toml",
     "crates/proto/clippy.toml",
-    "crates/serf/clippy.toml",
+    "crates/serf-core/clippy.toml",
     "crates/messaging/clippy.toml",
     "crates/reconcile/clippy.toml",
     "crates/rumor/clippy.toml",

@@ -62,7 +62,7 @@ const PURE: [&str; 8] = [
     "crates/leases/src/",
     "crates/wire/src/",
     "crates/proto/src/",
-    "crates/serf/src/",
+    "crates/serf-core/src/",
     "crates/messaging/src/",
     "crates/reconcile/src/",
     "crates/rumor/src/",
@@ -123,7 +123,7 @@ const MACHINE: [&str; 12] = [
 /// Checks that the library reaches clocks, entropy, threads and files only through its module `host`,
 /// so that `mingle-test` can replace them. It replaces the real transports as a whole.
 pub(super) fn only_the_host_touches_the_machine(tree: &Tree) -> Vec<Finding> {
-    let replaced = ["crates/mingle/src/host/", "crates/mingle/src/transport/"];
+    let replaced = ["crates/core/src/host/", "crates/core/src/transport/"];
     let mut findings = Vec::new();
     for (file, number, line) in code_in(tree, &LIBRARY) {
         let imports_instant = line.starts_with("use std::time::") && line.contains("Instant");
@@ -170,7 +170,7 @@ pub(super) fn timers_and_tasks_work_anywhere(tree: &Tree) -> Vec<Finding> {
 }
 
 const LIBRARY: [&str; 4] =
-    ["crates/mingle/src/", "crates/store/src/", "crates/council/src/", "crates/services/src/"];
+    ["crates/core/src/", "crates/store/src/", "crates/council/src/", "crates/services/src/"];
 
 const OUTSIDE: [&str; 26] = [
     "SystemTime::now",
@@ -280,7 +280,7 @@ mod tests {
         let text =
             "use std::time::{Duration, Instant};\nuse tokio::time::Instant;\nfs::read(path);\n";
         let tree =
-            Tree::of(&[("crates/store/src/a.rs", text), ("crates/mingle/src/host/a.rs", text)]);
+            Tree::of(&[("crates/store/src/a.rs", text), ("crates/core/src/host/a.rs", text)]);
         let expected = ["crates/store/src/a.rs:1", "crates/store/src/a.rs:3"];
         assert_eq!(places(&only_the_host_touches_the_machine(&tree)), expected);
     }
@@ -322,7 +322,7 @@ mod tests {
     #[test]
     fn a_pure_crate_that_touches_the_machine_is_found() {
         let text = "use std::fs;\nfn a() { eprintln!(\"x\") }\n#[cfg(test)]\nmod tests {\nuse std::fs;\n}\n";
-        let tree = Tree::of(&[("crates/proto/src/a.rs", text), ("crates/mingle/src/a.rs", text)]);
+        let tree = Tree::of(&[("crates/proto/src/a.rs", text), ("crates/core/src/a.rs", text)]);
         let found = places(&pure_crates_touch_nothing(&tree));
         assert_eq!(found, ["crates/proto/src/a.rs:1", "crates/proto/src/a.rs:2"]);
     }

@@ -1,4 +1,4 @@
-//! Worlds with events and keys. The mutations of `crates/serf` test their checkers.
+//! Worlds with events and keys. The mutations of `crates/serf-core` test their checkers.
 
 use mingle_sim::serf::{run, story};
 

@@ -1,5 +1,0 @@
-//! The members that a message is for: by name, by tag, by pattern, or as a group that follows them.
-
-pub(crate) mod group;
-pub(crate) mod selection;
-pub(crate) mod target;
