@@ -1,5 +1,6 @@
 //! Work that blocks its thread.
 
+use std::any::Any;
 use std::{io, thread};
 
 use tokio::runtime;
@@ -19,6 +20,14 @@ use super::simulation;
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
+    // Without its types, all work shares one instance of tokio's code for tasks.
+    let result = blocking_any(Box::new(move || Box::new(work()))).await?;
+    Ok(*result.downcast().expect("the work returns this type"))
+}
+
+type Outcome = Box<dyn Any + Send>;
+
+async fn blocking_any(work: Box<dyn FnOnce() -> Outcome + Send>) -> Result<Outcome, JoinError> {
     if simulation().is_some() {
         return Ok(Box::pin(blocking_here(work)).await);
     }

@@ -1,3 +1,4 @@
+use std::any::Any;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -235,11 +236,13 @@ pub(super) fn catch_panic<T>(
     name: &str,
     work: impl FnOnce() -> Result<T, String>,
 ) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
-        let formatted = panic.downcast_ref::<String>().map(String::as_str);
-        let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
-        Err(format!("the {kind} `{name}` panicked: {}", message.unwrap_or("no message")))
-    })
+    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| describe_panic(kind, name, &*panic))?
+}
+
+fn describe_panic(kind: &str, name: &str, panic: &(dyn Any + Send)) -> String {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
+    format!("the {kind} `{name}` panicked: {}", message.unwrap_or("no message"))
 }
 
 fn to(member: Option<&str>) -> String {

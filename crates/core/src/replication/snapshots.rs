@@ -21,6 +21,7 @@ pub(super) fn register(core: &Arc<Core>) {
 /// # Errors
 ///
 /// Fails while the replica writes its file.
+#[inline] // so that only simulations compile the code that copies a machine
 pub fn copy_memory(shown: &dyn Any) -> io::Result<Option<Box<dyn Any + Send>>> {
     let core = shown.downcast_ref::<Weak<Core>>().and_then(Weak::upgrade);
     let Some(state) = core.as_ref().and_then(|core| core.lock_open()) else { return Ok(None) };
