@@ -169,15 +169,14 @@ pub enum Unclear {
 /// A published message that a subscriber cannot decode:
 /// [`Subscriber::next_checked`](super::Subscriber::next_checked).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "a message from {from:?} can't be decoded: {reason:?}; use the same type on both sides, and check the codec and the compressor"
-)]
+#[error("a message from {from:?} can't be decoded: {reason:?}; {remedy}")]
 #[non_exhaustive]
 pub struct DecodeError {
     /// The name of the member that published the message.
     pub from: Arc<str>,
     /// The reason. It may quote the message, so escape it before you show it.
     pub reason: Arc<str>,
+    pub(super) remedy: &'static str,
 }
 
 impl NotSent {

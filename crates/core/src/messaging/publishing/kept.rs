@@ -90,7 +90,8 @@ pub(crate) fn open(shared: &Shared, item: &Item) -> Result<Option<TopicMessage>,
     let target = Target::decode(target).map_err(|error| {
         count();
         let reason = shortened(&format!("its target can't be checked: {error}"));
-        DecodeError { from: Arc::clone(&from), reason }
+        let remedy = "select the recipients with `Target::tag` or `Target::members`, or build both programs with the same version and features";
+        DecodeError { from: Arc::clone(&from), reason, remedy }
     })?;
     let payload = Payload { codec, plain, bytes: item.value.slice_ref(bytes) };
     Ok(target.matches(&shared.published.local(), &from).then_some(TopicMessage { from, payload }))

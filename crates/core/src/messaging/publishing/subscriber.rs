@@ -122,7 +122,9 @@ impl<M: Content> Subscriber<M> {
             Ok(message) => Ok(Received { message, from }),
             Err(reason) => {
                 self.shared.traffic.tallies.count(Tally::RequestsUndecodable);
-                Err(DecodeError { from, reason: shortened(&reason) })
+                let remedy =
+                    "use the same type on both sides, and check the codec and the compressor";
+                Err(DecodeError { from, reason: shortened(&reason), remedy })
             }
         }
     }
