@@ -2,6 +2,7 @@
 
 #[cfg(unix)]
 mod agents;
+mod builds;
 mod crowd;
 mod gauge;
 pub(crate) mod guard;
@@ -29,6 +30,9 @@ enum What {
     /// Compare mingle with other membership libraries, with many nodes in one process; needs root,
     /// `ip` and `nft`.
     Peers(peers::Options),
+    /// Build a minimal program with mingle and with other membership libraries, and print the
+    /// packages, the CPU time and the size of each.
+    Builds,
     /// Count the instructions, allocations and bytes of fixed workloads, and compare them with the
     /// committed figures.
     Guard(guard::Options),
@@ -45,6 +49,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         #[cfg(unix)]
         What::Agents(options) => agents::run(options),
         What::Peers(options) => peers::run(options),
+        What::Builds => builds::run(),
         What::Guard(options) => guard::run(options),
         What::Pressure(options) => pressure::run(options),
     }
