@@ -12,12 +12,11 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::shell::{cargo, command, oldest_rust, packages, root, run as shell, target_folder};
-use crate::tools;
+use crate::shell::{cargo, command, packages, root, run as shell, target_folder};
 
 /// Builds and runs each program with the newest versions of its dependencies, and again with the
-/// oldest versions and the oldest Rust that the library allows. Then builds the load-balancing programs,
-/// and runs the tests of the guide to `mingle-test`.
+/// oldest versions that the library allows. Then builds the load-balancing programs, and runs the
+/// tests of the guide to `mingle-test`.
 ///
 /// # Errors
 ///
@@ -27,14 +26,11 @@ pub(crate) fn run() -> Result<()> {
     let state =
         explained("docs/guides/library/embedding.md", "crates/mingle/examples/member_state.rs")?;
     let programs = [first_program()?, embedding()?, state];
-    let old_rustc = tools::rustc(&oldest_rust("mingle")?)?;
-    for (which, versions, rustc) in
-        [("newest", "", Path::new("rustc")), ("oldest", &oldest, &old_rustc)]
-    {
+    for (which, versions) in [("newest", ""), ("oldest", &oldest)] {
         for program in &programs {
             println!("{} with the {which} versions of its dependencies", program.page);
             program
-                .run("run", versions, rustc)
+                .run("run", versions)
                 .with_context(|| format!("{} with the {which} versions", program.page))?;
         }
     }
@@ -44,12 +40,12 @@ pub(crate) fn run() -> Result<()> {
     ] {
         println!("{file} with the newest versions of its dependencies");
         let program = explained("docs/guides/library/tower.md", file)?;
-        program.run(command, "", Path::new("rustc")).context(file)?;
+        program.run(command, "").context(file)?;
     }
     lean().context("the lean build")?;
     let guide = testing()?;
     println!("{} without exact replay", guide.page);
-    guide.run("test", "", Path::new("rustc")).context(guide.page)
+    guide.run("test", "").context(guide.page)
 }
 
 /// Runs a node without optional parts in a cluster with a full one. In the workspace, other packages
@@ -60,10 +56,10 @@ fn lean() -> Result<()> {
     let built = target.join(format!("debug/downstream{}", std::env::consts::EXE_SUFFIX));
     let lean =
         explained("docs/guides/library/features.md", "crates/core/tests/downstream/lean.rs")?;
-    lean.run("build", "", Path::new("rustc"))?;
+    lean.run("build", "")?;
     fs::copy(&built, folder.path().join("lean"))?;
     let full = explained("docs/start/library.md", "crates/core/tests/downstream/full.rs")?;
-    full.run("build", "", Path::new("rustc"))?;
+    full.run("build", "")?;
     shell(command(built).arg(folder.path().join("lean")))?;
     let filters = ["test", "--quiet", "-p", "mingle-serf-core", "--lib", "filter::tests"];
     shell(cargo(filters).env("CARGO_TARGET_DIR", target))
@@ -125,12 +121,11 @@ fn block<'a>(page: &'a str, language: &str, mark: &str) -> Option<&'a str> {
 }
 
 impl Program {
-    fn run(&self, command: &str, versions: &str, rustc: &Path) -> Result<()> {
+    fn run(&self, command: &str, versions: &str) -> Result<()> {
         let folder = tempfile::tempdir()?;
         write_crate(folder.path(), self, versions)?;
         let mut run = cargo([command, "--quiet"]);
         run.current_dir(folder.path()).env("CARGO_TARGET_DIR", target_folder().join("downstream"));
-        run.env("RUSTC", rustc);
         shell(run.env("CARGO_PROFILE_DEV_DEBUG", "0"))
     }
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask features`: checks that each feature compiles alone, with the oldest supported Rust.
+//! `cargo xtask features`: checks that each feature compiles alone.
 //!
 //! A build of the workspace enables the features that any of its packages needs, so it hides a
 //! feature that lacks one of its dependencies.
@@ -6,8 +6,7 @@
 use anyhow::{Context as _, Result};
 use clap::Args;
 
-use crate::shell::{cargo, oldest_rust, packages, run as shell, target_folder};
-use crate::tools;
+use crate::shell::{cargo, packages, run as shell, target_folder};
 
 /// Options of `cargo xtask features`.
 #[derive(Debug, Default, Args)]
@@ -27,7 +26,6 @@ pub(crate) struct Options {
 ///
 /// Returns the first command that fails.
 pub(crate) fn check(options: &Options) -> Result<()> {
-    let rustc = tools::rustc(&oldest_rust("mingle-agent")?)?;
     for package in packages()? {
         let name = package["name"].as_str().context("a package has no name")?;
         // The agent passes its features on to its parts, and `mingle` to its core.
@@ -44,10 +42,6 @@ pub(crate) fn check(options: &Options) -> Result<()> {
             check.arg("--target-dir").arg(target_folder().join("lint"));
             // The state of incremental builds would take a gigabyte for each few features.
             check.env("CARGO_INCREMENTAL", if feature.is_empty() { "1" } else { "0" });
-            // compio needs the current Rust, although it states no version.
-            if feature != "io-uring" {
-                check.env("RUSTC", &rustc);
-            }
             shell(check.env("RUSTFLAGS", "-Dwarnings"))?;
         }
     }

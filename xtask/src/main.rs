@@ -66,7 +66,7 @@ enum Command {
     /// Use every feature of five agents in a loop, and fail if their memory, tasks, descriptors or
     /// files grow. `--count` runs the short form.
     Soak(interop::Options),
-    /// Check that each feature of the library compiles alone, with the oldest supported Rust.
+    /// Check that each feature of the library compiles alone.
     Features(features::Options),
     /// Lint the code for macOS and Windows, or run the library's tests on an emulated arm64.
     Systems(systems::Options),

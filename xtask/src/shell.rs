@@ -53,13 +53,6 @@ pub(crate) fn packages() -> Result<Vec<Value>> {
     Ok(serde_json::from_value(metadata.parse::<Value>()?["packages"].take())?)
 }
 
-/// Returns the `rust-version` of a member.
-pub(crate) fn oldest_rust(name: &str) -> Result<String> {
-    let package =
-        packages()?.into_iter().find(|package| package["name"] == name).unwrap_or_default();
-    Ok(package["rust_version"].as_str().context("a package has no rust-version")?.to_owned())
-}
-
 /// Runs a command to its end. It shares our standard output and error.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("can't start {}", shown(command)))?;

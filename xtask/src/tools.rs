@@ -67,11 +67,6 @@ pub(crate) fn conda(name: &str, packages: &[&str]) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Returns the path of this version of rustc.
-pub(crate) fn rustc(version: &str) -> Result<PathBuf> {
-    Ok(conda(&format!("rust-{version}"), &[&format!("rust={version}")])?.join("bin/rustc"))
-}
-
 /// Installs the standard library for a target, unless it is there.
 pub(crate) fn rust_target(target: &str) -> Result<()> {
     let library =

@@ -93,7 +93,7 @@ pub fn finish(result: Result<ExitCode, Failure>, log: impl Send + 'static) -> Ex
     thread::spawn(move || {
         drop(log);
         if let Err(failure) = result {
-            failure.report();
+            let _ = failure.report();
         }
         let _ = done.send(());
     });

@@ -363,7 +363,7 @@ impl Catalogue {
 
     fn fetch(&mut self, now: Duration) -> Option<Fetch> {
         self.fetches.due().filter(|&due| due <= now)?;
-        let seed = postcard::to_stdvec(&(&self.local, self.version(), self.counters.fetches));
+        let seed = postcard::to_vec(&(&self.local, self.version(), self.counters.fetches));
         let random = usize::try_from(Hash::of(&seed.unwrap_or_default()).0 >> 32).unwrap_or(0);
         let fetch = self.fetches.poll(now, random, self.answering, |owners| {
             let others = self.members.iter().filter(|(name, record)| {

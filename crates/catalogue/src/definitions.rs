@@ -84,7 +84,7 @@ impl List {
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("a vector grows, and each length is known")
+    postcard::to_vec(value).expect("a vector grows, and each length is known")
 }
 
 /// Reads a list of up to `most` encoded parts. Returns the bytes behind it too.

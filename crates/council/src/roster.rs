@@ -56,7 +56,7 @@ impl Rosters {
     }
 
     pub(crate) fn publish(&self, roster: &Roster) {
-        let value = postcard::to_stdvec(roster).expect("a roster is plain data");
+        let value = postcard::to_vec(roster).expect("a roster is plain data");
         if let Err(error) = self.0.lock().put(&roster.council.to_string(), value.into(), None) {
             warn!(%error, "the list of voters can't be published");
         }
@@ -68,7 +68,7 @@ impl Rosters {
     }
 
     pub(crate) fn set_recovered_fence(&self, fence: u64) {
-        let value = postcard::to_stdvec(&fence).expect("a number is plain data");
+        let value = postcard::to_vec(&fence).expect("a number is plain data");
         if let Err(error) = self.0.lock().put(FENCE, value.into(), None) {
             warn!(%error, "the first fencing token of the council can't be published");
         }

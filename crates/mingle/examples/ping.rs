@@ -61,7 +61,7 @@ async fn ping(node: &Cluster) {
     let (pongs, second) = (Target::tag("role", "pong"), Duration::from_secs(1));
     let mut ticks = tokio::time::interval(second);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    for number in 1.. {
+    for number in 1..=u64::MAX {
         ticks.tick().await;
         while node.select(&pongs).is_empty() {
             println!("waiting for a pong to join");

@@ -29,13 +29,13 @@ impl Node {
     #[must_use]
     pub fn checkpoint(&self) -> Vec<u8> {
         assert!(!self.has_outputs(), "drain the outputs before taking a checkpoint");
-        let state = self.encode().expect("every field of a node can be encoded");
+        let state = self.encode();
         [&MAGIC[..], &digest(&state).to_be_bytes(), &state].concat()
     }
 
     /// Encodes the fields of version 5, and then the parts that later versions have added.
-    fn encode(&self) -> postcard::Result<Vec<u8>> {
-        postcard::to_stdvec(&(
+    fn encode(&self) -> Vec<u8> {
+        postcard::to_vec(&(
             self,
             (&self.views, &self.observing, &self.closed_ports, &self.urgent_budget),
             (&self.surprises, &self.silences, &self.wellness, &self.flapping, &self.rests),
@@ -44,9 +44,10 @@ impl Node {
             (&self.surveys, &self.clones, &self.closed_ports.firewalled),
             (&self.horizons, &self.surveys.last_start, &self.flapping.woke),
         ))
+        .expect("every field of a node can be encoded")
     }
 
-    fn decode(version: u8, state: &[u8]) -> postcard::Result<Self> {
+    fn decode(version: u8, state: &[u8]) -> Result<Self, Undecodable> {
         let (mut node, mut rest): (Self, _) = postcard::take_from_bytes(state)?;
         if version >= 6 {
             ((node.views, node.observing, node.closed_ports, node.urgent_budget), rest) =
@@ -87,6 +88,8 @@ impl Node {
     }
 }
 
+type Undecodable = postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>;
+
 /// Verifies a checkpoint. Returns its version, and its state with all of today's settings.
 fn open(bytes: &[u8]) -> Result<(u8, Vec<u8>), CheckpointError> {
     let (&[ref mark @ .., version], rest) =
@@ -106,19 +109,18 @@ fn open(bytes: &[u8]) -> Result<(u8, Vec<u8>), CheckpointError> {
 }
 
 /// Adds the settings that a version lacks, with the values that preserve its behaviour.
-fn with_later_settings(version: u8, state: &[u8]) -> postcard::Result<Vec<u8>> {
+fn with_later_settings(version: u8, state: &[u8]) -> Result<Vec<u8>, Undecodable> {
     let of_6: Settings6 = (Detection::Random, None, Duration::ZERO);
     let of_7: Settings7 = (Some(Duration::ZERO), Duration::ZERO);
     let (later, rest) = match version {
-        5 => {
-            (postcard::to_stdvec(&(of_6, of_7))?, postcard::take_from_bytes::<Settings5>(state)?.1)
-        }
+        5 => (postcard::to_vec(&(of_6, of_7)), postcard::take_from_bytes::<Settings5>(state)?.1),
         6 => {
             let (_, rest) = postcard::take_from_bytes::<(Settings5, Settings6)>(state)?;
-            (postcard::to_stdvec(&of_7)?, rest)
+            (postcard::to_vec(&of_7), rest)
         }
         _ => return Ok(state.to_vec()),
     };
+    let later = later.expect("settings can be encoded");
     Ok([&state[..state.len() - rest.len()], &later, rest].concat())
 }
 

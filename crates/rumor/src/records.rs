@@ -60,7 +60,7 @@ fn skip(bytes: &mut Pieces) -> Option<(usize, u64)> {
         sum.update(chunk);
         content.advance(chunk.len());
     }
-    Some((length, get_number(&mut &*start).ok()?)).filter(|_| sum.finalize() == expected)
+    (sum.finalize() == expected).then_some((length, get_number(&mut &*start).ok()?))
 }
 
 /// Returns the content of each intact record among damaged ones, with the offset of the record.

@@ -135,7 +135,7 @@ const LINTS: &[Step] = &[
          --all-features",
         &[CODE],
     ),
-    step("oldest-rust", "cargo xtask features --none", &[CRATES, NO_TESTS]),
+    step("no-features", "cargo xtask features --none", &[CRATES, NO_TESTS]),
     // Only these libraries have features. The steps above compile their use of the others' code, both
     // with all features and without any.
     step(

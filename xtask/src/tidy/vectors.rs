@@ -86,9 +86,9 @@ fn after_label(bytes: &[u8]) -> &[u8] {
 fn parts(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let count = bytes.first().copied().map_or(0, usize::from);
     let mut rest = bytes.get(1 + 2 * count..).unwrap_or_default();
-    let lengths = bytes.get(1..1 + 2 * count).unwrap_or_default().chunks_exact(2);
-    lengths.map_while(move |length| {
-        let length = u16::from_be_bytes([length[0], length[1]]);
+    let (lengths, _) = bytes.get(1..1 + 2 * count).unwrap_or_default().as_chunks();
+    lengths.iter().map_while(move |&length| {
+        let length = u16::from_be_bytes(length);
         let (part, after) = rest.split_at_checked(length.into())?;
         rest = after;
         Some(part)

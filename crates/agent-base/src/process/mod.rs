@@ -179,7 +179,7 @@ impl fmt::Display for Status {
             Self::Signal(signal) => {
                 write!(f, "signal: {signal}")?;
                 #[cfg(unix)]
-                if let Some(name) = signal_hook_info::low_level::signal_name(signal) {
+                if let Some(name) = signal_hook::low_level::signal_name(signal) {
                     write!(f, " ({name})")?;
                 }
                 Ok(())

@@ -7,8 +7,8 @@ use std::sync::{Arc, LazyLock};
 
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
-use signal_hook_info::iterator::SignalsInfo;
-use signal_hook_info::iterator::exfiltrator::WithRawSiginfo;
+use signal_hook::iterator::SignalsInfo;
+use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use tokio::sync::mpsc::{Receiver, channel};
 
 use super::Status;
@@ -28,7 +28,7 @@ impl Signals {
     pub fn listen() -> io::Result<Self> {
         let mut signals = SignalsInfo::<WithRawSiginfo>::new(caught().map(Signal::as_raw))?;
         for signal in caught().filter(|signal| STOPS.contains(signal)) {
-            signal_hook_info::flag::register(signal.as_raw(), Arc::clone(&WAS_STOPPED))?;
+            signal_hook::flag::register(signal.as_raw(), Arc::clone(&WAS_STOPPED))?;
         }
         let (sender, receiver) = channel(16);
         std::thread::Builder::new().spawn(move || {
@@ -63,18 +63,18 @@ pub fn end_if_interrupted(code: ExitCode) {
     let signal = Signal::INT.as_raw();
     if was_stopped() && code == ExitCode::from(Status::Signal(signal).code()) {
         // If this fails, the exit code still reports the signal.
-        let _ = signal_hook_info::low_level::emulate_default_handler(signal);
+        let _ = signal_hook::low_level::emulate_default_handler(signal);
     }
 }
 
 /// Calls `tidy` when a signal asks this process to end, which then dies of that signal.
 pub fn before_stop(tidy: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let stops = STOPS.into_iter().filter(|&signal| !is_ignored(signal)).map(Signal::as_raw);
-    let mut signals = signal_hook_info::iterator::Signals::new(stops)?;
+    let mut signals = signal_hook::iterator::Signals::new(stops)?;
     let wait = move || {
         let signal = signals.forever().next()?;
         tidy();
-        signal_hook_info::low_level::emulate_default_handler(signal).ok()
+        signal_hook::low_level::emulate_default_handler(signal).ok()
     };
     std::thread::Builder::new().spawn(wait).map(drop)
 }

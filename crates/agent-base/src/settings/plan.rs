@@ -400,10 +400,7 @@ fn hex(text: &str) -> Result<Vec<u8>, Failure> {
     let digits = digits.filter(|digits| digits.len().is_multiple_of(2)).ok_or_else(|| {
         Failure::Invalid("--meta is not hexadecimal; write two digits for each byte".to_owned())
     })?;
-    Ok(digits
-        .chunks_exact(2)
-        .map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit))
-        .collect())
+    Ok(digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect())
 }
 
 fn digit(character: char) -> Option<u8> {

@@ -38,12 +38,9 @@ pub(crate) fn stopping() {
 /// at once if there is no watchdog.
 #[cfg(unix)]
 pub(crate) async fn feed_watchdog(cluster: Cluster) {
-    let mut longest = 0;
-    if !sd_notify::watchdog_enabled(false, &mut longest) {
-        return;
-    }
+    let Some(longest) = sd_notify::watchdog_enabled() else { return };
     // Notify twice per timeout, as systemd recommends.
-    let pause = std::time::Duration::from_micros(longest / 2).max(MIN_PAUSE);
+    let pause = (longest / 2).max(MIN_PAUSE);
     let mut due = tokio::time::interval(pause);
     loop {
         tokio::select! {
@@ -62,7 +59,7 @@ const MIN_PAUSE: std::time::Duration = std::time::Duration::from_millis(10);
 #[cfg(unix)]
 fn notify(state: sd_notify::NotifyState<'_>) {
     // Ignore errors: there may be no supervisor, and one that does not listen has its own timeout.
-    let _ = sd_notify::notify(false, &[state]);
+    let _ = sd_notify::notify(&[state]);
 }
 
 #[cfg(not(unix))]

@@ -153,7 +153,8 @@ fn allow_empty_flags(paths: &mut Paths) {
     let operations =
         operations.flat_map(|PathItem { get, put, post, delete, .. }| [get, put, post, delete]);
     for parameter in operations.flatten().flat_map(|it| it.parameters.iter_mut().flatten()) {
-        if let Some(RefOr::T(Schema::Object(schema))) = &parameter.schema
+        if let RefOr::T(parameter) = parameter
+            && let Some(RefOr::T(Schema::Object(schema))) = &parameter.schema
             && schema.schema_type == Type::Boolean.into()
         {
             // utoipa has no field for it.

@@ -274,7 +274,7 @@ fn signals_are_passed_on_as_they_are() {
     holder.line();
     // The tests themselves may run under nohup.
     let ignored: u64 = fields(&std::process::id().to_string())[30].parse().unwrap();
-    let hangup = Some((Signal::HUP, "HUP")).filter(|_| ignored & 1 == 0);
+    let hangup = (ignored & 1 == 0).then_some((Signal::HUP, "HUP"));
     let others = [
         (Signal::INT, "INT"),
         (Signal::QUIT, "QUIT"),

@@ -39,7 +39,7 @@ pub(crate) struct Confirmation {
 }
 
 pub(crate) fn send(shared: &Shared, to: SocketAddr, packet: &Packet<'_>) {
-    let bytes = postcard::to_extend(packet, Vec::new()).expect("names and bytes can be encoded");
+    let bytes = postcard::to_vec(packet).expect("names and bytes can be encoded");
     let note = Note::new(&shared.published.name, NAME, 0, &bytes);
     // This fails only after the node has stopped.
     let _ = shared.traffic.send_body((to, Checksum::Add), |out| note.encode(out));

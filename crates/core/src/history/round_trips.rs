@@ -46,7 +46,7 @@ impl RoundTrips {
     }
 
     fn update(&self, change: impl Fn(u64) -> u64) {
-        let _ = self.0.fetch_update(Relaxed, Relaxed, |bits| Some(change(bits)));
+        self.0.update(Relaxed, Relaxed, change);
     }
 
     pub(crate) fn last_probe(&self) -> Option<Duration> {

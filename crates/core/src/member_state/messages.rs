@@ -65,7 +65,7 @@ pub(super) struct Delta<'a> {
 }
 
 pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(message).expect("postcard encodes numbers, strings and lists")
+    postcard::to_vec(message).expect("postcard encodes numbers, strings and lists")
 }
 
 /// No delta begins like this, because versions begin at 1.

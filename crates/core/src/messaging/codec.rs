@@ -1,10 +1,12 @@
 //! The codecs of typed messages: those for serde, and those of programs.
 
+use std::convert::Infallible;
 use std::io;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
 use mingle_wire::MAX_NAME;
+use postcard::{DecodeError, DeserializerError, SerializerError, UnexpectedEnd};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -173,7 +175,7 @@ impl<T: Serialize + DeserializeOwned> CustomCodec<T> for OnlyPostcard {
     const NAME: &'static str = Format::name_of(POSTCARD);
 
     fn encode(value: &T) -> io::Result<Vec<u8>> {
-        postcard::to_stdvec(value).map_err(io::Error::other)
+        postcard::to_vec(value).map_err(|error| io::Error::other(unencodable(&error)))
     }
 
     fn decode(bytes: Bytes) -> io::Result<T> {
@@ -205,7 +207,7 @@ impl Codec {
 
     pub(crate) fn serialize<T: Serialize>(self, value: &T) -> Result<Vec<u8>, String> {
         match self {
-            Self::Postcard => postcard::to_stdvec(value).map_err(text),
+            Self::Postcard => postcard::to_vec(value).map_err(|error| unencodable(&error).into()),
             #[cfg(feature = "messagepack")]
             Self::MessagePack => rmp_serde::to_vec_named(value).map_err(text),
             #[cfg(feature = "json")]
@@ -230,9 +232,30 @@ pub(crate) fn deserialize<T: DeserializeOwned>(codec: u8, bytes: &[u8]) -> Resul
 }
 
 fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    match postcard::take_from_bytes(bytes).map_err(text)? {
+    match postcard::take_from_bytes(bytes).map_err(|error| undecodable(&error))? {
         (value, []) => Ok(value),
         (_, rest) => Err(format!("{} bytes are left over", rest.len())),
+    }
+}
+
+// Postcard's errors only display the name of their variant.
+
+fn unencodable(error: &SerializerError<Infallible, Infallible>) -> &'static str {
+    match error {
+        SerializerError::SeqLengthUnknown => "postcard needs the length of each sequence and map",
+        _ => "its implementation of `Serialize` failed",
+    }
+}
+
+fn undecodable(error: &DeserializerError<UnexpectedEnd, Infallible>) -> &'static str {
+    match error {
+        DeserializerError::Decode(DecodeError::Pop(_)) => "unexpected end of buffer",
+        DeserializerError::UnsupportedDeserAny
+        | DeserializerError::UnsupportedDeserIdent
+        | DeserializerError::UnsupportedDeserIgnoredAny => {
+            "the type needs a codec that describes its fields, such as JSON or MessagePack"
+        }
+        _ => "a value does not fit the type of its field",
     }
 }
 

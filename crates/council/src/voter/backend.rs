@@ -49,7 +49,7 @@ struct Checked {
 
 /// Returns the offset and the checksum of each whole page. Only redb's header is shorter than a page.
 fn sums_of(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (u64, u32)> {
-    let pages = (offset..).step_by(PAGE).zip(bytes.chunks_exact(PAGE));
+    let pages = (offset..).step_by(PAGE).zip(bytes.as_chunks::<PAGE>().0);
     pages.filter(|&(offset, _)| offset > 0).map(|(offset, page)| (offset, crc32fast::hash(page)))
 }
 

@@ -53,7 +53,6 @@ impl Applied {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
-        let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         let (mut applied, rest): (Self, _) = postcard::take_from_bytes(bytes).map_err(invalid)?;
         if !rest.is_empty() {
             let (mut extension, notes): (Extension, _) =
@@ -68,9 +67,14 @@ impl Applied {
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("the values of a council are plain data")
+    postcard::to_vec(value).expect("the values of a council are plain data")
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    postcard::from_bytes(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    postcard::from_bytes(bytes).map_err(invalid)
+}
+
+/// Postcard's errors only display the name of their variant.
+fn invalid(error: impl std::fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("a record cannot be decoded ({error})"))
 }

@@ -1,5 +1,7 @@
 //! The side of a member that votes: openraft with a file, a table of leases, and mingle's requests.
 
+#![expect(clippy::result_large_err, reason = "openraft's traits prescribe its errors")]
+
 mod ahead;
 mod backend;
 mod changes;

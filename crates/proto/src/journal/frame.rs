@@ -11,8 +11,7 @@ const HEAD: usize = 10;
 /// Appends a frame with the encoded value.
 pub(super) fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
     let start = reserve(bytes);
-    let appended = postcard::to_extend(value, std::mem::take(bytes));
-    *bytes = appended.expect("every part of a recording can be encoded");
+    postcard::to_extend(value, bytes).expect("every part of a recording can be encoded");
     fill(bytes, start);
 }
 

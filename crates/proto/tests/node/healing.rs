@@ -397,9 +397,7 @@ fn a_new_seed_is_tried_at_once_even_if_others_have_long_been_missing() {
     for wait in 60..80 {
         let config = Config::lan();
         let mut world = World::joined(5, &config);
-        for node in 2..5 {
-            world.up[node] = false;
-        }
+        world.up[2..5].fill(false);
         world.run(wait * SECOND);
         let moved = world.add(&config, Local::new("n5", address(5).into()));
         let kind = SeedKind::Configured;

@@ -120,7 +120,7 @@ async fn count(store: &Store, name: &str, holders: usize) {
     if holders > 1 {
         store.caught_up().await;
     }
-    for number in counter(store) + 1.. {
+    for number in counter(store) + 1..=u64::MAX {
         store.remove(number.saturating_sub(2).to_string()).await.unwrap();
         // Long values make the file need a new snapshot often.
         let put = store.put(number.to_string(), vec![0; 20_000]);

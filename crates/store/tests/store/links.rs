@@ -123,7 +123,7 @@ fn a_store_arrives_over_a_link_that_keeps_dropping_out() {
         let hub = hub(&world, "hub", 200).await;
         let (edge, site) = edge(&world, "edge", MBIT);
         let writes = hub[1].run(async |(_, store)| {
-            for number in 0.. {
+            for number in 0..=u64::MAX {
                 store.put(format!("new/{number}"), vec![1; 12_500]).await.unwrap();
                 sleep(SECOND).await;
             }

@@ -64,10 +64,9 @@ impl Saved {
     /// Encodes the content of the file.
     pub(super) fn encode(&self) -> Vec<u8> {
         let version = if self.urls.is_empty() { WITHOUT_URLS } else { VERSION };
-        let mut rest =
-            postcard::to_extend(self, vec![version]).expect("every field can be encoded");
+        let mut rest = postcard::to_vec(&(version, self)).expect("every field can be encoded");
         if version == VERSION {
-            rest = postcard::to_extend(&self.urls, rest).expect("text can be encoded");
+            postcard::to_extend(&self.urls, &mut rest).expect("text can be encoded");
         }
         seal(MAGIC, &rest)
     }

@@ -36,7 +36,7 @@ const VERSION: u8 = 1;
 
 impl Supplement {
     pub(super) fn encode(&self) -> Vec<u8> {
-        seal(MAGIC, &postcard::to_extend(self, vec![VERSION]).expect("every field can be encoded"))
+        seal(MAGIC, &postcard::to_vec(&(VERSION, self)).expect("every field can be encoded"))
     }
 
     /// Returns `None` if the file is corrupt, or has another version.

@@ -70,7 +70,7 @@ fn write(dispatch: &Dispatch, keep: Duration) -> Result<Id, NotSent> {
         return Err(NotSent::KeptForOne);
     }
     let head = Head { target: dispatch.target.encode(), codec, plain };
-    let mut value = postcard::to_stdvec(&head).expect("a head is plain data");
+    let mut value = postcard::to_vec(&head).expect("a head is plain data");
     value.extend_from_slice(&bytes);
     let replicas = &dispatch.messaging.replicas;
     replicas.start_kept();

@@ -50,14 +50,14 @@ impl Chain {
     /// Returns when the node's own certificate becomes valid, and when it expires.
     #[must_use]
     pub fn dates(&self) -> (SystemTime, SystemTime) {
-        let validity = self.own().validity;
+        let validity = *self.own().validity();
         (validity.not_before.to_system_time(), validity.not_after.to_system_time())
     }
 
     /// Returns when the certificate or the first intermediate one expires.
     #[must_use]
     pub fn expires(&self) -> SystemTime {
-        let ends = self.intermediates().map(|it| it.validity.not_after.to_system_time());
+        let ends = self.intermediates().map(|it| it.validity().not_after.to_system_time());
         ends.fold(self.dates().1, SystemTime::min)
     }
 
@@ -70,7 +70,7 @@ impl Chain {
     pub fn check_dates(&self, now: SystemTime) -> Result<(), IdentityError> {
         let own = self.own();
         if !is_valid(&own, now) {
-            let (from, until) = (own.validity.not_before, own.validity.not_after);
+            let (from, until) = (own.validity().not_before, own.validity().not_after);
             let (from, until) = (from.to_string(), until.to_string());
             return Err(IdentityError::Dates { path: self.path.clone(), from, until });
         }
@@ -88,9 +88,9 @@ impl Chain {
     fn outdated(&self, intermediate: &TbsCertificate) -> IdentityError {
         IdentityError::IntermediateDates {
             path: self.path.clone(),
-            subject: intermediate.subject.to_string(),
-            from: intermediate.validity.not_before.to_string(),
-            until: intermediate.validity.not_after.to_string(),
+            subject: intermediate.subject().to_string(),
+            from: intermediate.validity().not_before.to_string(),
+            until: intermediate.validity().not_after.to_string(),
         }
     }
 
@@ -100,7 +100,7 @@ impl Chain {
     ///
     /// Fails if it has an extended key usage without `serverAuth`.
     pub fn check_serves(&self) -> Result<(), IdentityError> {
-        match self.own().get::<ExtendedKeyUsage>() {
+        match self.own().get_extension::<ExtendedKeyUsage>() {
             Ok(Some((_, usage))) if !usage.0.contains(&ID_KP_SERVER_AUTH) => {
                 Err(IdentityError::unfit(&self.path, causes::NOT_FOR_SERVERS))
             }
@@ -178,29 +178,29 @@ impl Chain {
     /// Returns the further certificates, without a copy of the authority's, because peers use theirs.
     fn intermediates(&self) -> impl Iterator<Item = TbsCertificate> {
         let further = self.certificates[1..].iter().filter_map(|certificate| parse(certificate));
-        further.filter(|it| it.subject != it.issuer)
+        further.filter(|it| it.subject() != it.issuer())
     }
 
     /// Returns the intermediate certificates that have the name of the issuer.
     fn issuers(&self) -> impl Iterator<Item = TbsCertificate> {
-        let issuer = self.own().issuer;
-        self.intermediates().filter(move |it| it.subject == issuer)
+        let issuer = self.own().issuer().clone();
+        self.intermediates().filter(move |it| *it.subject() == issuer)
     }
 }
 
 /// Returns the times at which these certificates expire, the earliest first.
 pub(super) fn expiries(certificates: &[CertificateDer<'_>]) -> Vec<SystemTime> {
     let parsed = certificates.iter().filter_map(|certificate| parse(certificate));
-    let mut times: Vec<_> = parsed.map(|it| it.validity.not_after.to_system_time()).collect();
+    let mut times: Vec<_> = parsed.map(|it| it.validity().not_after.to_system_time()).collect();
     times.sort();
     times
 }
 
 fn parse(certificate: &[u8]) -> Option<TbsCertificate> {
-    Some(Certificate::from_der(certificate).ok()?.tbs_certificate)
+    Some(Certificate::from_der(certificate).ok()?.tbs_certificate().clone())
 }
 
 fn is_valid(certificate: &TbsCertificate, now: SystemTime) -> bool {
-    let validity = certificate.validity;
+    let validity = certificate.validity();
     (validity.not_before.to_system_time()..validity.not_after.to_system_time()).contains(&now)
 }

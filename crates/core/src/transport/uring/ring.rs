@@ -84,7 +84,7 @@ impl Ring {
     pub(super) fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         let Results { packets, failures } = &*self.results;
         let take_one = |failures: usize| failures.checked_sub(1);
-        match failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
+        match failures.try_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
             Ok(_) => Err(io::Error::other("io_uring could not send or receive an earlier packet")),
             Err(_) => packets.receive(buffer),
         }
