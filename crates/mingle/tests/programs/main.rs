@@ -16,7 +16,8 @@ use std::process::{Command, Stdio};
 /// --test`.
 fn path(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let target = test.parent().and_then(|deps| deps.parent()).unwrap();
+    // Cargo puts a test into `build/PACKAGE/HASH/out`, and `examples` next to `build`.
+    let target = test.ancestors().nth(5).unwrap();
     let path = target.join("examples").join(format!("{name}{}", std::env::consts::EXE_SUFFIX));
     if !path.exists() {
         let mut cargo = Command::new(env!("CARGO"));

@@ -10,7 +10,9 @@ const PATIENCE: Duration = Duration::from_secs(180);
 
 /// Returns the example, and builds it if cargo has not, as with `cargo test --test`.
 fn example() -> PathBuf {
-    let path = std::env::current_exe().unwrap().with_file_name("../examples/balance");
+    // Cargo puts a test into `build/PACKAGE/HASH/out`, and `examples` next to `build`.
+    let path =
+        std::env::current_exe().unwrap().ancestors().nth(5).unwrap().join("examples/balance");
     if !path.exists() {
         let build = ["build", "--quiet", "--workspace", "--example", "balance"];
         assert!(Command::new(env!("CARGO")).args(build).status().unwrap().success());
