@@ -14,7 +14,10 @@ use std::time::{Duration, Instant};
 
 use mingle::transport::{Framed, Tcp, Tokens, WebSocket};
 use mingle::{Change, Cluster, Config, EventKind};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256,
+    PKCS_ECDSA_P384_SHA384, SignatureAlgorithm,
+};
 
 const MEMBERS: usize = 32;
 
@@ -45,10 +48,11 @@ impl Proxy {
         program: &str,
         reload: &'static str,
         args: &[&str],
+        algorithm: &'static SignatureAlgorithm,
         config: &dyn Fn(&Path, u16) -> String,
     ) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        issue(folder.path());
+        issue(folder.path(), algorithm);
         let port = free_port();
         fs::write(folder.path().join("config"), config(folder.path(), port)).unwrap();
         let log = fs::File::create(folder.path().join("log")).unwrap();
@@ -78,12 +82,12 @@ fn free_port() -> u16 {
 }
 
 /// Writes an authority and a certificate for `localhost`.
-fn issue(folder: &Path) {
+fn issue(folder: &Path, algorithm: &'static SignatureAlgorithm) {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(algorithm).unwrap();
     fs::write(folder.join("authority.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
-    let (issuer, key) = (Issuer::new(params, key), KeyPair::generate().unwrap());
+    let (issuer, key) = (Issuer::new(params, key), KeyPair::generate_for(algorithm).unwrap());
     let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     let certificate = params.signed_by(&key, &issuer).unwrap().pem();
     fs::write(folder.join("gossip-key.pem"), key.serialize_pem()).unwrap();
@@ -116,9 +120,9 @@ fn shipped(name: &str, members: &[SocketAddr], changes: &[(&str, String)]) -> St
     text
 }
 
-fn nginx(members: &[SocketAddr]) -> Proxy {
+fn nginx(members: &[SocketAddr], algorithm: &'static SignatureAlgorithm, settings: &str) -> Proxy {
     let args = ["-p", ".", "-e", "stderr", "-c", "config"];
-    Proxy::start("nginx", "HUP", &args, &|folder, port| {
+    Proxy::start("nginx", "HUP", &args, algorithm, &|folder, port| {
         let files = folder.to_str().unwrap();
         let changes =
             [("listen 443", format!("listen 127.0.0.1:{port}")), ("/etc/nginx", files.to_owned())];
@@ -127,26 +131,32 @@ fn nginx(members: &[SocketAddr]) -> Proxy {
             "daemon off; pid pid; worker_processes 2; worker_rlimit_nofile 8192;\n\
              events {{ worker_connections 4096; }}\n\
              http {{ access_log off; client_body_temp_path a; proxy_temp_path b; \
-             fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;\n{gossip}}}\n"
+             fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;\n{settings}{gossip}}}\n"
         )
     })
 }
 
 fn haproxy(members: &[SocketAddr]) -> Proxy {
-    Proxy::start("haproxy", "USR2", &["-W", "-f", "config"], &|folder, port| {
-        let files = folder.to_str().unwrap();
-        let changes = [
-            ("bind :443", format!("bind 127.0.0.1:{port}")),
-            ("/etc/haproxy/gossip.pem", format!("{files}/both.pem")),
-        ];
-        let gossip = shipped("haproxy.cfg", members, &changes);
-        format!("global\n    maxconn 4096\n{gossip}")
-    })
+    Proxy::start(
+        "haproxy",
+        "USR2",
+        &["-W", "-f", "config"],
+        &PKCS_ECDSA_P256_SHA256,
+        &|folder, port| {
+            let files = folder.to_str().unwrap();
+            let changes = [
+                ("bind :443", format!("bind 127.0.0.1:{port}")),
+                ("/etc/haproxy/gossip.pem", format!("{files}/both.pem")),
+            ];
+            let gossip = shipped("haproxy.cfg", members, &changes);
+            format!("global\n    maxconn 4096\n{gossip}")
+        },
+    )
 }
 
-async fn join_behind(proxy: fn(&[SocketAddr]) -> Proxy) {
+async fn join_behind(count: usize, proxy: fn(&[SocketAddr]) -> Proxy) {
     let mut listeners = Vec::new();
-    for _ in 0..MEMBERS {
+    for _ in 0..count {
         listeners.push(Tcp::bind("127.0.0.1:0".parse().unwrap()).await.unwrap());
     }
     let addresses: Vec<_> = listeners.iter().map(mingle::transport::Dialer::local_addr).collect();
@@ -164,13 +174,13 @@ async fn join_behind(proxy: fn(&[SocketAddr]) -> Proxy) {
     }
     let all = |nodes: &[Cluster]| {
         let alive = |node: &Cluster| node.members().iter().filter(|it| it.state.is_live()).count();
-        nodes.iter().all(|node| alive(node) == MEMBERS)
+        nodes.iter().all(|node| alive(node) == count)
     };
     while !all(&nodes) {
         assert!(began.elapsed() < Duration::from_secs(30), "they do not find each other");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    println!("all {MEMBERS} members know each other after {:?}", began.elapsed());
+    println!("all {count} members know each other after {:?}", began.elapsed());
     for _ in 0..3 {
         proxy.signal(proxy.reload);
         tokio::time::sleep(Duration::from_secs(3)).await;
@@ -187,10 +197,16 @@ async fn join_behind(proxy: fn(&[SocketAddr]) -> Proxy) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_behind_nginx_survive_its_reload() {
-    join_behind(nginx).await;
+    join_behind(MEMBERS, |members| nginx(members, &PKCS_ECDSA_P256_SHA256, "")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_join_through_a_proxy_with_tls_1_2_and_a_p_384_key() {
+    join_behind(2, |members| nginx(members, &PKCS_ECDSA_P384_SHA384, "ssl_protocols TLSv1.2;\n"))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_behind_haproxy_survive_its_reload() {
-    join_behind(haproxy).await;
+    join_behind(MEMBERS, haproxy).await;
 }

@@ -68,10 +68,12 @@ pub fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// Returns the algorithms for members, without P-384. A key exchange with it takes milliseconds, and a
-/// node does hundreds when it joins a large cluster.
+/// Returns the algorithms for members, with P-384 last. A key exchange with it takes milliseconds, and
+/// a node does hundreds when it joins a large cluster. But a proxy with TLS 1.2 refuses a client that
+/// does not list the curve of the proxy's certificate.
 fn fast_provider() -> CryptoProvider {
-    CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1], ..provider() }
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    CryptoProvider { kx_groups, ..provider() }
 }
 
 impl<D: Dialer> Tls<D> {
