@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{ClientConfig, ConfigBuilder, Error, RootCertStore, Si
 use super::renewal::{PAUSE, Renewal};
 use super::verifier::AnyName;
 use super::{Chain, IdentityError, causes, chain, fast_provider, pem};
-use crate::host::runtime::{sleep, timeout};
+use crate::host::runtime::timeout;
 use crate::transport::refusal::Explained;
 
 /// The authorities in a file, or those of the system. They are read again when they change.
@@ -91,7 +91,7 @@ impl Authority {
     pub(in crate::transport) async fn keep_fresh<T>(&self) -> T {
         loop {
             self.renew();
-            sleep(PAUSE).await;
+            crate::host::runtime::sleep(PAUSE).await;
         }
     }
 
