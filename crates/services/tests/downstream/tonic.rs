@@ -14,6 +14,7 @@ fn balanced_channel(services: &Services, name: &str) -> Channel {
             .connect_timeout(Duration::from_secs(2))
             .http2_keep_alive_interval(Duration::from_secs(2))
             .keep_alive_timeout(Duration::from_secs(2))
+            .keep_alive_while_idle(true)
     });
     tokio::spawn(async move {
         loop {
