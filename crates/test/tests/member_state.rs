@@ -327,6 +327,10 @@ fn a_prefix_is_replaced_in_one_change() {
             set(&hosts[1], key, "a").await;
         }
         updates(&hosts[0]).await;
+        let outside = async |it: &Program| it.state.replace_prefix("k/", [("3", "b")]);
+        assert!(
+            matches!(hosts[1].run(outside).await, Err(Error::OutsidePrefix(key)) if key == "3")
+        );
         let replace =
             async |it: &Program| it.state.replace_prefix("k/", [("k/2", "a"), ("k/3", "b")]);
         hosts[1].run(replace).await.unwrap();

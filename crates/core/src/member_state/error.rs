@@ -42,4 +42,7 @@ pub enum Error {
     /// The node has left or stopped.
     #[error("the node has left or stopped")]
     Stopped,
+    /// A new key does not begin with the prefix that is replaced.
+    #[error("the key {0:?} does not begin with the prefix; give each key in full")]
+    OutsidePrefix(String),
 }

@@ -89,14 +89,21 @@ impl MemberState {
     ///
     /// # Errors
     ///
-    /// Fails like [`Batch::commit`].
+    /// Fails if a key does not begin with the prefix, or like [`Batch::commit`].
     pub fn replace_prefix<K: Into<String>, V: Into<Value>>(
         &self,
         prefix: &str,
         entries: impl IntoIterator<Item = (K, V)>,
     ) -> Result<(), Error> {
-        let batch = self.batch().remove_prefix(prefix);
-        entries.into_iter().fold(batch, |batch, (key, value)| batch.set(key, value)).commit()
+        let mut batch = self.batch().remove_prefix(prefix);
+        for (key, value) in entries {
+            let key: String = key.into();
+            if !key.starts_with(prefix) {
+                return Err(Error::OutsidePrefix(key));
+            }
+            batch = batch.set(key, value);
+        }
+        batch.commit()
     }
 
     /// Begins an atomic change of several keys.
