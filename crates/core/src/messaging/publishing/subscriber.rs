@@ -135,7 +135,9 @@ impl<M: Content> Subscriber<M> {
                 Ok(item) => return Poll::Ready(item),
                 Err(error) => {
                     if self.log_limit.next(host::wall_clock()) != Verdict::LeaveOut {
-                        warn!(target: TARGET, name = &*self.name, "{error}");
+                        // The program polls a subscriber, so the span of the node is missing.
+                        let local = self.shared.published.local();
+                        warn!(target: TARGET, node = local.name(), name = &*self.name, "{error}");
                     }
                 }
             }
