@@ -74,13 +74,23 @@ pub(super) fn ipv6_label(context: &Context) -> Result<()> {
     Ok(())
 }
 
+/// Serf sends its leave intent to random members, and a memberlist node does not pass it on. In a
+/// trio, that node can get all copies, so each observer is alone with an agent that leaves.
 pub(super) fn leave(context: &Context) -> Result<()> {
-    let trio = Trio::start(context, None)?;
-    trio.wait_until_together()?;
-    trio.old.leave()?;
-    let expected = Expectation::alive(["new", "go"]).left("old");
-    wait_until_views_agree(&[&trio.new, &trio.go], &expected, timeouts::DETECTION)?;
-    Ok(())
+    let new = SerfAgent::start(context, SerfVersion::V0_10_1, &SerfOptions::named("new"))?;
+    sees_leave(context, &new, new.addr(), "old-1")?;
+    let go = GoPeer::start(context, &GoPeerOptions::among_serf("go"))?;
+    sees_leave(context, &go, go.addr(), "old-2")
+}
+
+fn sees_leave(context: &Context, observer: &dyn View, at: SocketAddr, name: &str) -> Result<()> {
+    let options = SerfOptions { join: vec![at], ..SerfOptions::named(name) };
+    let old = SerfAgent::start(context, SerfVersion::V0_9_4, &options)?;
+    let together = Expectation::alive([observer.name(), name]);
+    wait_until_views_agree(&[observer, &old], &together, timeouts::JOIN)?;
+    old.leave()?;
+    let expected = Expectation::alive([observer.name()]).left(name);
+    wait_until_views_agree(&[observer], &expected, timeouts::DETECTION).map(drop)
 }
 
 /// Serf only shows a member as left after Serf's own leave intent. memberlist's leave message alone
