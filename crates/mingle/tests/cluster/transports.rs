@@ -26,7 +26,9 @@ async fn start<D: Dialer>(dialers: Vec<D>) -> Vec<Cluster> {
 pub(crate) async fn start_on<T: Transport>(transports: Vec<T>) -> Vec<Cluster> {
     let mut nodes: Vec<Cluster> = Vec::new();
     for (n, transport) in transports.into_iter().enumerate() {
-        let builder = Cluster::builder(format!("node-{n}")).config(quick());
+        // On a busy machine, a handshake and a join can take longer than `quick` allows.
+        let config = Config { tcp_timeout: Config::lan().tcp_timeout, ..quick() };
+        let builder = Cluster::builder(format!("node-{n}")).config(config);
         let node = builder.start_on(transport).unwrap();
         if let Some(first) = nodes.first() {
             let report = node.join([first.local_addr()]).await;
