@@ -9,6 +9,7 @@
 mod doctor;
 mod files;
 mod slow_link;
+mod sockets;
 mod srv;
 mod systemd;
 mod time_zones;

@@ -11,7 +11,7 @@ pub(crate) mod join_address;
 mod name_servers;
 pub(crate) mod resolver;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// Converts IPv4-mapped IPv6 addresses to IPv4. The scope of an IPv6 address stays.
 pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
@@ -22,4 +22,16 @@ pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
             None => address,
         },
     }
+}
+
+/// Returns the source address for a destination. Connecting a UDP socket sends nothing, but makes
+/// the system choose a route.
+pub(crate) fn source_towards(destination: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr = match destination {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(destination).ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }

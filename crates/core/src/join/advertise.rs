@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::str::FromStr;
 
@@ -9,6 +9,7 @@ use crate::addresses::bind::DEFAULT_PORT;
 use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
 use crate::addresses::join_address::JoinAddress;
 use crate::addresses::resolver::IpVersion;
+use crate::addresses::source_towards;
 use crate::error::StartError;
 use crate::host::files;
 
@@ -203,18 +204,6 @@ fn sources(families: Families) -> impl Iterator<Item = IpAddr> {
         (Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9).into(),
     ];
     far_away.into_iter().filter(move |to| families.have(to.ip())).filter_map(source_towards)
-}
-
-/// Returns the source address for a destination. Connecting a UDP socket sends nothing, but makes
-/// the system choose a route.
-fn source_towards(destination: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = match destination {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect(destination).ok()?;
-    Some(socket.local_addr().ok()?.ip())
 }
 
 /// Returns `true` if RFC 6890 lists the address in a block that is not global, but that interfaces

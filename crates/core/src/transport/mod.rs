@@ -57,6 +57,7 @@ mod quic;
 mod redial;
 pub(crate) mod refusal;
 mod retention;
+mod source;
 mod tasks;
 mod tcp;
 #[cfg(feature = "tls")]

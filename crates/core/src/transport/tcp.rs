@@ -1,13 +1,13 @@
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use socket2::{SockRef, Socket, TcpKeepalive};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
 
-use super::Dialer;
 use super::binding::{self, BindFailure};
 use super::redial::redial;
+use super::{Dialer, source};
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
 use crate::error::StartError;
@@ -18,9 +18,6 @@ use crate::host::runtime::sleep;
 pub struct Tcp {
     listener: TcpListener,
     local_addr: SocketAddr,
-    /// The address from which this node dials, so that peers can use its connections in both
-    /// directions.
-    source: Option<IpAddr>,
 }
 
 /// The pause after a failed accept.
@@ -38,9 +35,7 @@ impl Tcp {
         let socket = binding::bind(bind, |address| {
             binding::stream_socket(address).map_err(|error| BindFailure { address, error })
         })?;
-        let tcp = Self::new(socket)?;
-        let source = Some(tcp.local_addr.ip()).filter(|ip| !ip.is_unspecified());
-        Ok(Self { source, ..tcp })
+        Self::new(socket)
     }
 
     pub(super) fn new(socket: Socket) -> Result<Self, StartError> {
@@ -48,20 +43,7 @@ impl Tcp {
         let local_addr = address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
         let refused = |error| BindFailure { address: local_addr, error }.into_start_error();
         let listener = TcpListener::from_std(socket.into()).map_err(refused)?;
-        Ok(Self { listener, local_addr, source: None })
-    }
-
-    /// Creates a socket at the source address, if that can reach the peer.
-    fn socket_for(&self, to: SocketAddr) -> io::Result<TcpSocket> {
-        let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        let reaches =
-            |ip: &IpAddr| ip.is_ipv4() == to.is_ipv4() && ip.is_loopback() == to.ip().is_loopback();
-        if let Some(ip) = self.source.filter(reaches) {
-            // Otherwise, closed connections would use up the ports of this address.
-            socket.set_reuseaddr(true)?;
-            socket.bind((ip, 0).into())?;
-        }
-        Ok(socket)
+        Ok(Self { listener, local_addr })
     }
 }
 
@@ -101,7 +83,7 @@ impl Dialer for Tcp {
     }
 
     async fn dial(&self, to: SocketAddr) -> io::Result<TcpStream> {
-        prepare(redial(|| async { self.socket_for(to)?.connect(to).await }).await?)
+        prepare(redial(|| source::connect(self.local_addr, to)).await?)
     }
 
     fn refuses_only_if_closed(&self) -> bool {
