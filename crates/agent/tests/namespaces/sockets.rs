@@ -37,3 +37,22 @@ fn a_machine_with_two_addresses_joins_from_the_one_that_a_firewall_allows() {
         }
     }
 }
+
+#[test]
+fn packets_that_wait_for_dead_neighbours_displace_no_others() {
+    let out = on_a_lan(
+        r#"# Packets wait for the whole test, instead of 3 s.
+        echo 600 >/proc/sys/net/ipv4/neigh/d0/mcast_solicit
+        start b 3 --profile wan; start a 1 --profile wan
+        for n in 4 5 6; do there ip addr add 10.77.0.$n/24 dev d0; start c$n $n --profile wan; done
+        until_it 'mingle info' 'members +5 alive'
+        for n in 4 5 6; do there ip addr del 10.77.0.$n/24 dev d0; done; ip neigh flush dev d0
+        head -c 700 /dev/urandom | base64 -w0 | sed 's/.*/"&"/' >value
+        write() { curl -fsS --unix-socket a.sock -X PUT --json @value "localhost/v1/kv/default/$1" >/dev/null; }
+        waiting() { ss -uanH src 10.77.0.1:7946 | awk '{ print $3 }'; }
+        until_it "write 'k[1-20]'; echo \$((\$(waiting) >= $(cat /proc/sys/net/core/wmem_default)))" '^1$'
+        write 'last?held_by=2'
+        curl -fsS --unix-socket a.sock localhost/metrics"#,
+    );
+    assert!(out.contains("\nmingle_datagrams_unsent_total 0\n"), "{out}");
+}

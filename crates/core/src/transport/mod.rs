@@ -51,6 +51,8 @@ mod inbox;
 mod memory;
 pub(crate) mod names;
 mod net;
+#[cfg(target_os = "linux")]
+mod overflow;
 mod peers;
 #[cfg(feature = "quic")]
 mod quic;

@@ -31,7 +31,10 @@ mod unix {
         }
 
         pub(crate) fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<usize> {
-            self.socket().send_to(packet, to)
+            let sent = self.socket().send_to(packet, to);
+            #[cfg(target_os = "linux")]
+            let sent = crate::transport::overflow::send_if_refused(sent, self.socket(), packet, to);
+            sent
         }
 
         pub(crate) fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {

@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 
 use self::ring::Ring;
 use super::net::{Sockets, destination};
+use super::overflow::send_if_refused;
 use super::{Dialer as _, ReceiveBuffer, Tcp, Transport};
 use crate::addresses::bind::BindAddress;
 use crate::error::StartError;
@@ -80,7 +81,8 @@ impl Transport for IoUring {
         // A caller that is faster than the ring sends the packet itself. That slows it down, as the
         // ordinary transport does, and loses nothing.
         if !self.ring.try_send(packet, to) {
-            rustix::net::sendto(&self.packets, packet, SendFlags::DONTWAIT, &to)?;
+            let sent = rustix::net::sendto(&self.packets, packet, SendFlags::DONTWAIT, &to);
+            send_if_refused(sent.map_err(Into::into), &self.packets, packet, to)?;
         }
         Ok(())
     }

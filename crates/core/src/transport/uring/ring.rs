@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use compio::buf::{BufResult, IntoInner as _};
 use compio::driver::op::{SendFlags, SendTo};
 use compio::driver::{ProactorBuilder, ToSharedFd as _};
 use compio::net::UdpSocket as RingSocket;
@@ -20,6 +21,7 @@ use tracing::debug;
 
 use crate::addresses::canonical;
 use crate::transport::inbox::Inbox;
+use crate::transport::overflow::send_if_refused;
 
 const TARGET: &str = "mingle::transport::uring::ring";
 
@@ -163,7 +165,8 @@ async fn send(socket: &RingSocket, mut waiting: mpsc::Receiver<Packet>, results:
     let send_one = async |(packet, to): Packet| {
         // Without this flag, a full send buffer would delay all later packets and the node's end.
         let operation = SendTo::new(socket.to_shared_fd(), packet, to.into(), SendFlags::DONTWAIT);
-        if let Err(error) = compio::runtime::submit(operation).await.0 {
+        let BufResult(sent, operation) = compio::runtime::submit(operation).await;
+        if let Err(error) = send_if_refused(sent, socket, &operation.into_inner(), to) {
             debug!(target: TARGET, %to, %error, "sending a packet failed");
             results.failures.fetch_add(1, Ordering::Relaxed);
         }
