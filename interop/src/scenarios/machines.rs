@@ -129,6 +129,15 @@ impl Machine {
         run_to_end(command.args(arguments).arg(format!("--http={}", self.http)), timeouts::MESSAGE)
     }
 
+    /// Returns the incarnation of a member, as the mingle agent on this machine knows it.
+    pub(super) fn incarnation_of(&self, name: &str) -> Result<u64> {
+        let list: Value = serde_json::from_str(&self.mingle(&["members", "--json"])?)?;
+        let member = list.as_array().into_iter().flatten().find(|it| it["name"] == name);
+        member
+            .and_then(|it| it["incarnation"].as_u64())
+            .with_context(|| format!("no {name}: {list}"))
+    }
+
     /// Returns the content of one of its files, or nothing.
     pub(super) fn read(&self, file: &str) -> String {
         fs::read_to_string(self.folder.join(file)).unwrap_or_default()

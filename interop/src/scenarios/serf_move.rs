@@ -71,6 +71,7 @@ impl Cluster {
     ) -> Result<()> {
         let (next, name) = ((number + 1) % MACHINES, format!("meanwhile-{}", self.events.len()));
         let [machine, neighbour] = self.machines.get_disjoint_mut([number, next])?;
+        let old = (!with_event).then(|| machine.incarnation_of(&machine.name)).transpose()?;
         let stopped = Instant::now();
         machine.stop()?;
         thread::scope(|scope| {
@@ -91,6 +92,7 @@ impl Cluster {
         })?;
         self.events.extend(with_event.then_some(name));
         self.machines.iter().try_for_each(|machine| machine.wait_for(MACHINES, "alive"))?;
+        old.map_or(Ok(()), |old| self.wait_for_news(number, old))?;
         self.send(number)?;
         self.send(next)?;
         // `serf query` always waits for its timeout, so only some moves have queries.
@@ -98,6 +100,18 @@ impl Cluster {
         let all = Vec::from_iter(&self.machines);
         askers.try_for_each(|asker| self.machines[asker].ask(&[], &all))?;
         self.ensure_no_false_failure()
+    }
+
+    /// Waits until all mingle agents know the first Serf agent. Until then, they list its machine as
+    /// alive, but take it for the mingle agent with the `old` incarnation.
+    fn wait_for_news(&self, number: usize, old: u64) -> Result<()> {
+        let name = &self.machines[number].name;
+        self.machines.iter().filter(|it| it.name != *name).try_for_each(|it| {
+            wait_until(&format!("{} to know the new agent", it.name), timeouts::JOIN, || {
+                let known = it.incarnation_of(name)?;
+                Ok(if known > old { Attempt::Done(()) } else { Attempt::NotYet(known.to_string()) })
+            })
+        })
     }
 
     fn ensure_no_false_failure(&self) -> Result<()> {
