@@ -294,6 +294,10 @@ impl World {
             Cut::Partition => ("partition", format!("a partition separates {from} from {to}")),
             Cut::OneWay => ("one way", format!("nothing passes from {from} to {to}")),
             Cut::Packets => ("firewall", format!("no packets pass from {from} to {to}")),
+            Cut::Streams => ("no streams", format!("no streams pass from {from} to {to}")),
+            Cut::Connections => ("stateful firewall", format!("{from} can't connect to {to}")),
+            Cut::LongPackets => ("small MTU", format!("nothing long passes from {from} to {to}")),
+            Cut::HeavyLoss => ("lossy link", format!("most traffic from {from} to {to} is lost")),
         };
         self.shared().note_fault(kind, &text);
         outage

@@ -20,14 +20,18 @@ pub enum Cut {
     OneWay,
     /// Only packets, in one direction.
     Packets,
+    /// Only the segments of streams, in one direction. That stalls the streams in both directions.
+    Streams,
+    /// Only new connections, in one direction, like a stateful firewall. Open streams keep working.
+    Connections,
+    /// Packets and writes to streams of more than 1,200 bytes, in one direction, like a small MTU.
+    LongPackets,
+    /// Two thirds of all packets and segments, in one direction.
+    HeavyLoss,
 }
 
-/// A source, a destination, and the number of the outage that has cut the link between them.
-type CutLinks = BTreeSet<(IpAddr, IpAddr, u64)>;
-
-fn is_cut(links: &CutLinks, from: IpAddr, to: IpAddr) -> bool {
-    !links.is_empty() && links.range((from, to, 0)..=(from, to, u64::MAX)).next().is_some()
-}
+/// The most bytes that pass [`Cut::LongPackets`].
+const SMALL_MTU: usize = 1200;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Links {
@@ -38,8 +42,8 @@ pub(crate) struct Links {
     pub(super) powered: BTreeSet<IpAddr>,
     /// The time before which nothing new arrives at a host.
     pub(crate) held_until: BTreeMap<IpAddr, Millis>,
-    cuts: CutLinks,
-    packet_cuts: CutLinks,
+    /// The faults of links by their source, their destination and the number of their outage.
+    cuts: BTreeMap<(IpAddr, IpAddr, u64), Cut>,
 }
 
 impl Default for Links {
@@ -50,29 +54,30 @@ impl Default for Links {
             unplugged: BTreeSet::new(),
             powered: BTreeSet::new(),
             held_until: BTreeMap::new(),
-            cuts: BTreeSet::new(),
-            packet_cuts: BTreeSet::new(),
+            cuts: BTreeMap::new(),
         }
     }
 }
 
 impl Links {
     pub(crate) fn cut(&mut self, from: IpAddr, to: IpAddr, how: Cut, outage: u64) {
-        match how {
-            Cut::Partition => self.cuts.extend([(from, to, outage), (to, from, outage)]),
-            Cut::OneWay => self.cuts.extend([(from, to, outage)]),
-            Cut::Packets => self.packet_cuts.extend([(from, to, outage)]),
+        self.cuts.insert((from, to, outage), how);
+        if how == Cut::Partition {
+            self.cuts.insert((to, from, outage), how);
         }
     }
 
     pub(crate) fn end_outage(&mut self, outage: u64) {
-        self.cuts.retain(|&(_, _, cause)| cause != outage);
-        self.packet_cuts.retain(|&(_, _, cause)| cause != outage);
+        self.cuts.retain(|&(_, _, cause), _| cause != outage);
     }
 
     pub(crate) fn heal(&mut self) {
         self.cuts.clear();
-        self.packet_cuts.clear();
+    }
+
+    pub(super) fn has(&self, from: IpAddr, to: IpAddr, kinds: &[Cut]) -> bool {
+        let cuts = || self.cuts.range((from, to, 0)..=(from, to, u64::MAX));
+        from != to && !self.cuts.is_empty() && cuts().any(|(_, how)| kinds.contains(how))
     }
 
     /// Fails as the system does without a route.
@@ -83,12 +88,22 @@ impl Links {
         Ok(())
     }
 
+    /// Returns `true` if the segments of streams pass.
     pub(super) fn passes(&self, from: IpAddr, to: IpAddr) -> bool {
-        let is_up = |host| self.powered.contains(&host) && !self.unplugged.contains(&host);
-        from == to || (is_up(from) && is_up(to) && !is_cut(&self.cuts, from, to))
+        self.passes_unless(from, to, Cut::Streams)
     }
 
-    pub(super) fn passes_packets(&self, from: IpAddr, to: IpAddr) -> bool {
-        self.passes(from, to) && !is_cut(&self.packet_cuts, from, to)
+    pub(super) fn passes_packet(&self, from: IpAddr, to: IpAddr, bytes: usize) -> bool {
+        self.passes_unless(from, to, Cut::Packets) && bytes <= self.mtu(from, to)
+    }
+
+    pub(super) fn mtu(&self, from: IpAddr, to: IpAddr) -> usize {
+        if self.has(from, to, &[Cut::LongPackets]) { SMALL_MTU } else { usize::MAX }
+    }
+
+    fn passes_unless(&self, from: IpAddr, to: IpAddr, filter: Cut) -> bool {
+        let is_up = |host| self.powered.contains(&host) && !self.unplugged.contains(&host);
+        let is_cut = || self.has(from, to, &[Cut::Partition, Cut::OneWay, filter]);
+        from == to || (is_up(from) && is_up(to) && !is_cut())
     }
 }

@@ -179,8 +179,9 @@ impl Network {
         self.uplinks.cross(self.now, (from, to), bytes, &mut self.random)
     }
 
-    fn draw_loss(&mut self) -> bool {
-        self.links.loss > 0.0 && self.random.f64() < self.links.loss
+    fn draw_loss(&mut self, from: IpAddr, to: IpAddr) -> bool {
+        (self.links.loss > 0.0 && self.random.f64() < self.links.loss)
+            || (self.links.has(from, to, &[Cut::HeavyLoss]) && self.random.u8(..3) > 0)
     }
 
     fn add_to_checksum(&mut self, bytes: &[u8]) {
@@ -205,8 +206,8 @@ impl Network {
     fn send(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         self.links.check_interface(from.ip(), to.ip())?;
         self.add_to_checksum(bytes);
-        if self.links.passes_packets(from.ip(), to.ip())
-            && !self.draw_loss()
+        if self.links.passes_packet(from.ip(), to.ip(), bytes.len())
+            && !self.draw_loss(from.ip(), to.ip())
             && let Some(delay) = self.cross(from.ip(), to.ip(), HEADERS + bytes.len())
         {
             let (time, bytes) = (self.draw_arrival(to.ip()) + delay, bytes.to_vec());

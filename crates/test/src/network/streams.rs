@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::task::{Poll, Waker};
 
 use super::congestion::{SEGMENT, UNSENT, Window};
-use super::{Arrival, FIRST_FREE_PORT, MAX_WAITING, Network};
+use super::{Arrival, Cut, FIRST_FREE_PORT, MAX_WAITING, Network};
 use crate::shared::Millis;
 
 /// The two ends of a stream differ in the lowest bit.
@@ -129,7 +129,8 @@ impl Network {
     pub(super) fn connect(&mut self, from: IpAddr, to: SocketAddr) -> Option<io::Result<EndId>> {
         if !self.links.passes(from, to.ip())
             || !self.links.passes(to.ip(), from)
-            || self.draw_loss()
+            || self.links.has(from, to.ip(), &[Cut::Connections])
+            || self.draw_loss(from, to.ip())
         {
             return None;
         }
@@ -244,7 +245,10 @@ impl Network {
     pub(super) fn transmit(&mut self, id: EndId) {
         let Some(mut end) = self.ends.remove(&id) else { return };
         end.is_scheduled = false;
-        let arrives = self.links.passes(end.host, end.peer_host) && !self.draw_loss();
+        let mtu = self.links.mtu(end.host, end.peer_host);
+        let arrives = self.links.passes(end.host, end.peer_host)
+            && !self.draw_loss(end.host, end.peer_host)
+            && end.outgoing.front().is_none_or(|(_, segment)| segment.size() <= mtu);
         let is_answered = self.links.passes(end.peer_host, end.host);
         let mut has_room = true;
         // Only a power cut removes an end before its peer has learnt that it is closed.
@@ -252,7 +256,7 @@ impl Network {
         match self.ends.get_mut(&peer_of(id)).filter(|peer| peer.is_receiving()) {
             _ if end.outgoing.is_empty() => {}
             Some(peer) if arrives && (is_answered || !end.is_unacknowledged) => {
-                hand_over(&mut end, peer, self.now);
+                hand_over(&mut end, peer, self.now, mtu);
                 (end.retries, end.is_unacknowledged) = (0, !is_answered);
                 [end.keepalive, peer.keepalive] = [(self.now + KEEPALIVE_IDLE, 0); 2];
                 has_room = peer.received.len() < BUFFER;
@@ -302,9 +306,9 @@ impl Network {
     }
 }
 
-fn hand_over(end: &mut End, peer: &mut End, now: Millis) {
+fn hand_over(end: &mut End, peer: &mut End, now: Millis, mtu: usize) {
     while peer.received.len() < BUFFER
-        && end.outgoing.front().is_some_and(|(arrival, _)| *arrival <= now)
+        && end.outgoing.front().is_some_and(|(arrival, it)| *arrival <= now && it.size() <= mtu)
         && let Some((_, segment)) = end.outgoing.pop_front()
     {
         if let Segment::Data(bytes) = &segment {
