@@ -26,7 +26,7 @@
 //! | Two nodes have the same name. | [`Cluster::conflicts`], and [`Cluster::conflicting_node`] for this node's name |
 //! | A member advertises an address that is unreachable. | [`Cluster::behind_nat`] |
 //! | The name of a seed does not resolve. | [`Cluster::unresolved_seeds`] |
-//! | A firewall or a small MTU drops some traffic. | [`Paths`] |
+//! | A firewall or a small MTU drops some traffic. | [`Cluster::broken_links`], and [`Paths`] for a test on demand |
 //! | The disk is full or broken. | [`Cluster::state_file`], [`Cluster::replicas`] |
 //! | This node keeps failing, and stays out of the cluster. | [`Cluster::resting`] |
 //! | A member failed unexpectedly. | [`Cluster::why`] |
@@ -34,6 +34,7 @@
 //! The node logs through the crate `tracing`, with targets that begin with `mingle`.
 //!
 //! [`Cluster::behind_nat`]: crate::Cluster::behind_nat
+//! [`Cluster::broken_links`]: crate::Cluster::broken_links
 //! [`Cluster::conflicting_node`]: crate::Cluster::conflicting_node
 //! [`Cluster::conflicts`]: crate::Cluster::conflicts
 //! [`Cluster::refused`]: crate::Cluster::refused
@@ -53,3 +54,4 @@ pub use crate::history::conflicts::NatMember;
 pub use crate::history::rest::{Rest, RestGuard};
 pub use crate::refusals::Refused;
 pub use crate::stats::{Kind, Stat, Stats};
+pub use crate::streams::routes::{BrokenLink, Connections};

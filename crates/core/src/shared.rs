@@ -2,10 +2,9 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
 
-use mingle_proto::{RequestError, Via};
-use mingle_wire::{OpenError, StreamError};
+use mingle_proto::{Config, RequestError, Via};
+use mingle_wire::{Checksum, OpenError, StreamError};
 use tokio::sync::watch;
 
 use crate::error::SendError;
@@ -28,6 +27,8 @@ use crate::stats::{Stats, Tallies, Tally};
 use crate::streams::connector::Connector;
 use crate::streams::exchange::Limits;
 use crate::streams::lanes::Lanes;
+use crate::streams::relay::Relaying;
+use crate::streams::routes::{BrokenLink, Connections, Routes};
 use crate::sync::{Flag, lock};
 use crate::transport::{AnyTransport, ReceiveBuffer, Transport as _};
 use crate::user_messages::{Broadcast, Message, PeerState, Pong};
@@ -68,6 +69,8 @@ pub(crate) struct Traffic {
     bundler: Bundler,
     pub(crate) connector: Connector,
     pub(crate) lanes: Lanes,
+    pub(crate) routes: Routes,
+    pub(crate) relaying: Relaying,
     pub(crate) limits: Limits,
     pub(crate) refusals: Refusals,
     pub(crate) tallies: Tallies,
@@ -104,6 +107,30 @@ impl Shared {
         if !self.published.messages.publish(tallies, payload.len(), message) {
             tallies.count(Tally::MessagesUnheard);
         }
+    }
+}
+
+/// Broken links.
+impl Shared {
+    pub(crate) fn broken_links(&self) -> Vec<BrokenLink> {
+        let table = self.traffic.routes.table.borrow();
+        let mut links = Vec::from_iter(table.routes.values().filter_map(|it| it.confirmed.clone()));
+        drop(table);
+        links.retain(|link| self.published.live_member(&link.member).is_some());
+        links
+    }
+
+    pub(crate) fn add_links_to(&self, stats: &mut Stats) {
+        let links = self.broken_links();
+        let count = |is_one: fn(&Connections) -> bool| {
+            links.iter().filter(|link| is_one(&link.connections)).count() as u64
+        };
+        let help = "Live members that this node connects to through a relay.";
+        stats.gauge("members_relayed", help, count(|it| it.relay().is_some()));
+        let help = "Live members that this node can't connect to, even through a relay.";
+        stats.gauge("members_blocked", help, count(|it| *it == Connections::Blocked));
+        let help = "Streams that this node is relaying between other members.";
+        stats.gauge("relayed_streams_open", help, self.traffic.relaying.open_streams() as u64);
     }
 }
 
@@ -160,16 +187,21 @@ impl Published {
 }
 
 impl Traffic {
-    /// `within` is the time limit for each step on a stream.
     pub(crate) fn new(
         sealer: Sealer,
         transport: &Arc<AnyTransport>,
         packet_size: usize,
-        within: Duration,
+        config: &Config,
+        relays: bool,
     ) -> Self {
+        let connector = Connector::new(transport, config.tcp_timeout);
+        // A relay would hide the certificate of the dialer.
+        let relays = relays && !connector.checks_names;
         Self {
             sealer,
-            connector: Connector::new(transport, within),
+            connector,
+            routes: Routes::default(),
+            relaying: Relaying::new(relays, config.cidrs_allowed.clone()),
             packets: PacketSender::new(transport, packet_size),
             bundler: Bundler::default(),
             lanes: Lanes::default(),
@@ -216,6 +248,18 @@ impl Traffic {
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), SendError> {
         self.packets.send(&self.sealer, &self.tallies, to, write)
+    }
+
+    /// Sends a packet that may arrive twice. If the link loses packets, a stream carries a copy.
+    pub(crate) fn send_routed(
+        &self,
+        to: SocketAddr,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), SendError> {
+        self.send_body((to, Checksum::Add), |body| {
+            write(body);
+            self.routes.copy(to, body);
+        })
     }
 
     /// Counts a stream that was refused, and logs the reason for the operator.

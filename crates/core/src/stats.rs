@@ -77,6 +77,12 @@ tallies! {
     EncryptedUnexpectedly = "streams_encrypted_unexpectedly",
     /// Stream messages refused before the protocol handled them.
     StreamMessagesRefused = "stream_messages_refused",
+    /// Streams that this node has relayed between two other members.
+    StreamsRelayed = "streams_relayed",
+    /// Streams not relayed, or not accepted from a relay, because of a setting, a limit or their target.
+    RelayedStreamsRejected = "relayed_streams_rejected",
+    /// Copies of packets sent on streams because the link to a member loses packets.
+    PacketsOnStreams = "packets_on_streams",
     /// User messages sent and acknowledged on streams that stay open.
     LaneMessagesOut = "kept_stream_messages_sent",
     /// User messages received on streams that stay open.

@@ -78,6 +78,7 @@ pub struct Builder {
     passphrases: Vec<Result<Passphrase, EmptyPassphrase>>,
     compression: Compression,
     packet_size: usize,
+    relays: bool,
     seeds: Vec<String>,
     registries: Vec<AnyRegistry>,
     retry_interval: Duration,
@@ -130,6 +131,7 @@ impl Builder {
             passphrases: Vec::new(),
             compression: Compression::default(),
             packet_size: PACKET_SIZE,
+            relays: true,
             seeds: Vec::new(),
             registries: Vec::new(),
             retry_interval: RETRY_INTERVAL,
@@ -338,6 +340,15 @@ impl Builder {
     /// Lower it on paths with a smaller MTU.
     pub fn packet_size(mut self, bytes: usize) -> Self {
         self.packet_size = bytes;
+        self
+    }
+
+    /// Sets whether connections may pass through a third member when the direct link between two members
+    /// is [broken](Cluster::broken_links). Default: `true`. With `false`, this node uses no relay, is no
+    /// relay, and accepts no relayed connection. The same holds if the transport checks the names in
+    /// certificates.
+    pub const fn relays(mut self, is_on: bool) -> Self {
+        self.relays = is_on;
         self
     }
 
@@ -657,6 +668,7 @@ impl Builder {
                 clock,
                 sealer,
                 packet_size: self.packet_size,
+                relays: self.relays,
                 app: self.app,
                 seeds: Peers::new(lookup, self.seeds, self.registries),
                 retry_interval: self.retry_interval,
@@ -666,9 +678,9 @@ impl Builder {
                 hold: self.hold,
                 state,
             },
-            |shared| {
+            |shared, driver| {
                 let serf = SerfLayer::new(serf, clock_file, resumed, shared);
-                Layers::new(shared, replicas, self.compression, serf, runtime)
+                Layers::new((shared, driver), replicas, self.compression, serf, runtime)
             },
         );
         let (changing_meta, member_state) = Default::default();

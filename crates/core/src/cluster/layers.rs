@@ -11,7 +11,7 @@ use super::replicas::{self, ClusterLink};
 use super::shutdown::departure::Departure;
 use crate::driver::extension::Extension;
 use crate::driver::notices::Confirmation;
-use crate::driver::{Hooks, Task};
+use crate::driver::{Hooks, Task, WeakCommands};
 use crate::host::runtime::Runtime;
 use crate::messaging::{self, Compression, Messaging};
 use crate::replication::{self, ReplicaSet};
@@ -31,7 +31,7 @@ pub(super) struct Layers {
 
 impl Layers {
     pub(super) fn new(
-        shared: &Arc<Shared>,
+        (shared, driver): (&Arc<Shared>, WeakCommands),
         replicas: replication::Plan,
         compression: Compression,
         serf: SerfLayer,
@@ -49,7 +49,7 @@ impl Layers {
             }),
         ));
         let messaging =
-            Messaging::new(Arc::clone(shared), streams, Arc::clone(&replicas), compression);
+            Messaging::new(Arc::clone(shared), driver, streams, Arc::clone(&replicas), compression);
         Self {
             messaging: Arc::new(messaging),
             replicas,
@@ -63,6 +63,10 @@ impl Layers {
 impl Hooks for Layers {
     fn extension(&self) -> Arc<dyn Extension> {
         Arc::<SerfLayer>::clone(&self.serf)
+    }
+
+    fn run(&self) -> Task {
+        Box::pin(messaging::links::run(Arc::clone(&self.messaging)))
     }
 
     fn on_replica_packet(&self, packet: Replicated<'_>) {

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle_wire::messaging::Opening;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
@@ -13,11 +14,13 @@ use tokio::sync::watch;
 use super::Cluster;
 use crate::host;
 use crate::host::runtime::{JoinSet, sleep, timeout};
+use crate::messaging::record_streams::dialing;
 use crate::messaging::{
-    ByteStream, ByteStreams, CallError, CodecMessage, NotSent, OnlyPostcard, Received, Subscriber,
+    ByteStream, ByteStreams, CodecMessage, NotSent, OnlyPostcard, Received, Subscriber, notes,
 };
 use crate::queues::fanout::Item;
 use crate::ring::{Kept, Ring};
+use crate::streams::routes::Connections;
 
 /// Tests whether packets and new connections reach a member, and answers the tests of others.
 ///
@@ -164,6 +167,20 @@ impl Paths {
     /// Tests the way to a member. It takes at most a second longer than `within`, which the member
     /// has for the connection.
     pub async fn test(&self, member: &str, within: Duration) -> Path {
+        let path = self.examine(member, within).await;
+        if path == Path::Open {
+            // The node's own next test may be seconds away.
+            self.cluster.node.shared.traffic.routes.change(member, |route| {
+                route.confirmed.take_if(|link| link.connections == Connections::Blocked);
+                route.is_doubted = true;
+            });
+        } else if !matches!(path, Path::Untested | Path::Congested) {
+            self.cluster.doubt_link(member);
+        }
+        path
+    }
+
+    async fn examine(&self, member: &str, within: Duration) -> Path {
         let is_able = |member: Arc<crate::Member>| member.versions().dialect() >= Some(3);
         if !self.cluster.member(member).is_some_and(is_able) {
             return Path::Untested;
@@ -201,7 +218,7 @@ impl Paths {
 
     async fn ask(&self, member: &str, ticket: u64, within: Duration) -> Outcome {
         let limit = sleep(within.saturating_add(2 * ROUND * ROUNDS));
-        let failure = match timeout(within, self.cluster.open(member, STREAM)).await {
+        let failure = match timeout(within, self.connect(member)).await {
             Ok(Ok(stream)) => {
                 let path = tokio::select! {
                     biased;
@@ -210,18 +227,29 @@ impl Paths {
                 };
                 return path.map_or(Outcome::Connected, Outcome::Finished);
             }
-            Ok(Err(CallError::NotSent {
-                why: NotSent::NoSubscriber { .. } | NotSent::NoMember { .. },
-                ..
-            })) => return Outcome::Finished(Path::Untested),
-            Ok(Err(CallError::NotSent {
-                why: NotSent::Unreachable { kind: io::ErrorKind::ConnectionRefused },
-                ..
-            })) => Outcome::Refused,
+            Ok(Err(NotSent::NoSubscriber { .. } | NotSent::MemberGone)) => {
+                return Outcome::Finished(Path::Untested);
+            }
+            Ok(Err(NotSent::Unreachable { kind: io::ErrorKind::ConnectionRefused })) => {
+                Outcome::Refused
+            }
             _ => Outcome::Unconnected,
         };
         self.probe(member, ticket).await;
         failure
+    }
+
+    /// Opens a stream without a relay, which would hide the fault.
+    async fn connect(&self, member: &str) -> Result<ByteStream, NotSent> {
+        let shared = Arc::clone(&self.cluster.node.shared);
+        let member = shared.published.live_member(member).ok_or(NotSent::MemberGone)?;
+        let opening = self.cluster.node.run(async move {
+            let opening = Opening::Bytes { name: STREAM };
+            let records = dialing::open_via(&shared, &member, opening, None, &|| true).await;
+            let records = records.unwrap_or_else(dialing::unreachable)?;
+            Ok(ByteStream::new(records, member.name().into(), &shared, None))
+        });
+        opening.await.unwrap_or(Err(NotSent::Stopped))
     }
 
     /// Returns `None` if the stream fails.
@@ -288,7 +316,7 @@ impl Paths {
             // Compression would shorten anything else.
             host::fill_random(&mut padding);
             let mark = Mark { ticket, is_long, is_echo: false };
-            self.cluster.note(member, &Probe { mark, padding });
+            notes::send_directly(&self.cluster.layers.messaging, member, &Probe { mark, padding });
         }
     }
 }
@@ -307,7 +335,7 @@ impl Arrivals {
             self.0.send_modify(|all| all.push(mark, drop));
             if !mark.is_echo {
                 let echo = Probe { mark: Mark { is_echo: true, ..mark }, padding: Vec::new() };
-                cluster.note(&from, &echo);
+                notes::send_directly(&cluster.layers.messaging, &from, &echo);
             }
         }
     }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_rumor::Machine;
-use mingle_wire::Checksum;
 use mingle_wire::State;
 use mingle_wire::messaging::Opening;
 use mingle_wire::native::Replicated;
@@ -210,7 +209,7 @@ struct Addresses {
 pub(super) fn send(shared: &Shared, name: &str, to: SocketAddr, body: &[u8]) {
     let packet = Replicated::new(name, &shared.published.name, body);
     // This fails only after the node has stopped.
-    let _ = shared.traffic.send_body((to, Checksum::Add), |it| packet.encode(it));
+    let _ = shared.traffic.send_routed(to, |it| packet.encode(it));
 }
 
 impl Link for ClusterLink {
@@ -218,6 +217,11 @@ impl Link for ClusterLink {
 
     fn send(&self, to: SocketAddr, body: &[u8]) {
         send(&self.shared, &self.name, to, body);
+    }
+
+    fn doubt(&self, peer: SocketAddr) {
+        let member = lock(&self.listed).get(&peer).cloned();
+        member.into_iter().for_each(|member| self.shared.traffic.routes.doubt(&member));
     }
 
     async fn dial(&self, to: SocketAddr, purpose: Purpose) -> io::Result<ByteStream> {

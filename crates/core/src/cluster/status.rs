@@ -1,5 +1,6 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -15,6 +16,7 @@ use crate::refusals::{self, Refused};
 use crate::replication::{Replica, Status, metrics};
 use crate::shared::Shared;
 use crate::stats::Stats;
+use crate::streams::routes::BrokenLink;
 use crate::transport::ReceiveBuffer;
 
 /// Statistics and warnings for operators.
@@ -65,6 +67,49 @@ impl Cluster {
     #[must_use]
     pub fn isolation(&self) -> watch::Receiver<bool> {
         self.node.shared.published.isolation.subscribe()
+    }
+
+    /// Returns the live members whose link to this node is broken, ordered by name.
+    ///
+    /// The node tests a link when the member misses a response, and routes around a fault. A link that
+    /// nothing uses can stay broken unnoticed. Only links to mingle 0.6 and later are tested.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use mingle::monitoring::Connections;
+    ///
+    /// let cluster = mingle::Cluster::builder("web-1").bind("127.0.0.1:0").start().await?;
+    /// for link in cluster.broken_links() {
+    ///     match link.connections {
+    ///         Connections::Relayed(relay) => eprintln!("{relay} relays to {}", link.member),
+    ///         Connections::Blocked => eprintln!("{} is unreachable", link.member),
+    ///         _ => eprintln!("packets to {} are lost", link.member),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn broken_links(&self) -> Vec<BrokenLink> {
+        self.node.shared.broken_links()
+    }
+
+    /// Requests a test of the link to a member. This is for mingle's own crates, and may change with any version.
+    #[doc(hidden)]
+    pub fn doubt_link(&self, member: &str) {
+        let Shared { published, traffic, .. } = &*self.node.shared;
+        if let Some(member) = published.live_member(member).filter(|_| member != published.name) {
+            traffic.routes.doubt(&member);
+        }
+    }
+
+    /// Follows the members that neither packets nor connections reach directly. This is for mingle's own
+    /// crates, and may change with any version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unreachable(&self) -> watch::Receiver<BTreeSet<Arc<str>>> {
+        self.node.shared.traffic.routes.unreachable.subscribe()
     }
 
     /// Returns the node's health score. This is for mingle's own crates, and may change with any version.

@@ -73,6 +73,11 @@ pub(crate) enum Command {
     Read(Box<dyn FnOnce(&Node) + Send>, oneshot::Sender<()>),
     /// Runs a task as long as the node runs.
     Run(Task),
+    /// The body of a packet that has arrived on a stream.
+    Packet {
+        from: SocketAddr,
+        body: Vec<u8>,
+    },
     Stats(oneshot::Sender<Stats>),
     WaitFor {
         name: String,
@@ -85,6 +90,8 @@ pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The channel for commands.
 pub(crate) type Commands = mpsc::Sender<Box<Command>>;
+/// The same for tasks that must not keep the node running.
+pub(crate) type WeakCommands = mpsc::WeakSender<Box<Command>>;
 
 impl Driver {
     pub(super) fn on_command(&mut self, command: Command) {
@@ -142,6 +149,7 @@ impl Driver {
             Command::SaveMembers(reply) => self.save_members(reply),
             Command::Enrol(entries) => self.enrol(&entries),
             Command::Run(task) => self.help(task),
+            Command::Packet { from, body } => self.on_tunnelled(from, &body),
             Command::WaitFor { name, reply } => {
                 _ = reply.send(self.node.wait_for(&name, self.clock.now()));
             }

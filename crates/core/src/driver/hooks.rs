@@ -17,6 +17,9 @@ pub(crate) trait Hooks: Send + Sync + 'static {
     /// Returns the protocol that also reads the node.
     fn extension(&self) -> Arc<dyn Extension>;
 
+    /// Returns the work that lasts as long as the node runs.
+    fn run(&self) -> Task;
+
     /// Receives a packet for a replica.
     fn on_replica_packet(&self, packet: Replicated<'_>);
 

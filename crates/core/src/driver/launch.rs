@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::ephemeral::Ephemerals;
 use super::seeds::{LocalAddresses, Seeds};
-use super::{Driver, Handle, Hooks, Reported};
+use super::{Driver, Handle, Hooks, Reported, WeakCommands};
 use crate::disk::recorder::{self, Recorder};
 use crate::disk::state::{self, StateSaver};
 use crate::history::roll::{Entries, Entry};
@@ -28,6 +28,7 @@ pub(crate) struct Launch {
     pub(crate) clock: Clock,
     pub(crate) sealer: Sealer,
     pub(crate) packet_size: usize,
+    pub(crate) relays: bool,
     pub(crate) app: Option<AppVersion>,
     pub(crate) seeds: Peers,
     pub(crate) retry_interval: Duration,
@@ -71,7 +72,7 @@ const MAX_COMMANDS: usize = 256;
 pub(crate) fn launch<H: Hooks>(
     transport: AnyTransport,
     launch: Launch,
-    attach: impl FnOnce(&Arc<Shared>) -> H,
+    attach: impl FnOnce(&Arc<Shared>, WeakCommands) -> H,
 ) -> (Handle, Arc<H>) {
     let Launch { node, clock, sealer, packet_size, record, state, .. } = launch;
     let local = node.local();
@@ -83,12 +84,12 @@ pub(crate) fn launch<H: Hooks>(
         published.timeline.enrol(name, *entry);
     }
     let remembered: Vec<_> = launch.remembered.iter().map(|(_, entry)| entry.address).collect();
-    let traffic = Traffic::new(sealer, &transport, packet_size, node.config().tcp_timeout);
+    let traffic = Traffic::new(sealer, &transport, packet_size, node.config(), launch.relays);
     let lifetime = Lifetime::new(Arc::clone(&given));
     let admission = Admission { app: launch.app, ..Admission::default() };
     let shared = Arc::new(Shared { published, traffic, admission, lifetime, clock: clock.clone() });
-    let hooks = Arc::new(attach(&shared));
     let (sender, commands) = mpsc::channel(MAX_COMMANDS);
+    let hooks = Arc::new(attach(&shared, sender.downgrade()));
     let seeds = Seeds {
         given,
         remembered: &remembered,

@@ -16,12 +16,14 @@ mod publish;
 mod replies;
 mod rest;
 mod seeds;
+mod tunnelled;
 mod wakes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mingle_proto::{
@@ -51,7 +53,7 @@ use crate::streams::exchange::{self, Detail, Dial, Finished, Held, Outcome};
 use crate::sync::lock;
 use crate::transport::{self, AnyStream, AnyTransport, Transport as _};
 
-pub(crate) use commands::{Command, Commands, Task};
+pub(crate) use commands::{Command, Commands, Task, WeakCommands};
 use extension::Extension;
 pub(crate) use handle::Handle;
 pub(crate) use hooks::Hooks;
@@ -158,6 +160,7 @@ impl Driver {
         remembered: Vec<(String, Entry)>,
         on_end: OnEnd,
     ) {
+        self.helpers.spawn(self.hooks.run());
         self.request_neighbours();
         self.recall_departures();
         if let Some(released) = hold {
@@ -227,6 +230,7 @@ impl Driver {
             self.record(EventKind::Late { by: lag });
         }
         let is_starved = self.node.is_starved();
+        self.shared.traffic.routes.is_starved.store(is_starved, Ordering::Relaxed);
         match (std::mem::replace(&mut self.reported.is_starved, is_starved), is_starved) {
             (false, true) => info!(
                 target: TARGET,
@@ -547,6 +551,9 @@ impl Driver {
         if self.hooks.has_waiting_publications() {
             Node::withhold_receipt(&mut outbox.body);
         }
+        if tunnelled::is_broadcast(&outbox.body) {
+            self.shared.traffic.routes.copy(to, &outbox.body);
+        }
         let sealing = self.shared.traffic.sealer.current();
         let nonce = sealing.nonce(|nonce| self.nonces.fill(nonce));
         let packet = outbox.seal(&sealing.envelope, checksum, &nonce);
@@ -654,6 +661,7 @@ impl Driver {
         stats.add_driver(&self.shared.traffic.tallies);
         self.shared.traffic.sealer.add_to(&mut stats);
         self.extension.add_to(&mut stats);
+        self.shared.add_links_to(&mut stats);
         stats.gauge(
             "exchanges_open",
             "Open streams of exchanges.",

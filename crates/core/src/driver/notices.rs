@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use mingle_proto::Input;
+use mingle_wire::State;
 use mingle_wire::messaging::Note;
-use mingle_wire::{Checksum, State};
 use serde::{Deserialize, Serialize};
 
 use super::Driver;
@@ -42,7 +42,7 @@ pub(crate) fn send(shared: &Shared, to: SocketAddr, packet: &Packet<'_>) {
     let bytes = postcard::to_vec(packet).expect("names and bytes can be encoded");
     let note = Note::new(&shared.published.name, NAME, 0, &bytes);
     // This fails only after the node has stopped.
-    let _ = shared.traffic.send_body((to, Checksum::Add), |out| note.encode(out));
+    let _ = shared.traffic.send_routed(to, |out| note.encode(out));
 }
 
 impl Driver {

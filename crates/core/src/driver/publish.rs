@@ -147,6 +147,8 @@ fn member_changed(
             directory.learn(next.address(), next.name(), url.as_deref(), is_live);
         }
     }
+    // A member that has returned or is gone makes the last test of its link obsolete.
+    shared.traffic.routes.change(next.name(), |route| route.is_doubted = true);
     let member = Arc::new(next);
     shared.published.repetitions.member_changed();
     record(shared, at, EventKind::Member(MemberChange { change, member, evidence }));
@@ -187,6 +189,7 @@ fn link_restored(shared: &Shared, at: SystemTime, change: LinkChange) {
 fn set_link(shared: &Shared, name: &str, link: Option<DegradedLink>) {
     if let Some(known) = shared.published.timeline.member(name) {
         known.set_degraded(link);
+        shared.traffic.routes.doubt(&known);
     }
 }
 

@@ -18,6 +18,8 @@ use crate::tags::HiddenTag;
 
 /// The time for the task of a handle that was just dropped to end.
 const CLOSING: Duration = Duration::from_secs(1);
+/// A broken link causes no turn of the task, so a wait looks for one this often.
+const LINK_CHECK: Duration = Duration::from_millis(250);
 
 /// This node's state, and its copies of the states of other members. The [module](super) has an example.
 ///
@@ -145,10 +147,11 @@ impl MemberState {
         Watch { shared: Arc::clone(&self.shared), id, _open: Arc::clone(&self.open) }
     }
 
-    /// Returns the live members whose state is missing here, or is known to be stale.
+    /// Returns the live members whose state is missing here, or is known to be stale. They include those
+    /// that this node [can't reach at all](Cluster::broken_links).
     #[must_use]
     pub fn behind(&self) -> Vec<String> {
-        self.shared.lock().behind().map(ToString::to_string).collect()
+        self.shared.behind().iter().map(ToString::to_string).collect()
     }
 
     /// Waits for a first copy from each member that this node knows now.
@@ -156,18 +159,23 @@ impl MemberState {
     /// A new node first waits until it has joined through its [seeds](crate::Builder::seeds), or has tried
     /// each of them once. If you join with [`Cluster::join`], call this afterwards.
     ///
-    /// An unreachable member delays the call until that member is declared dead. The call also returns
-    /// when the node stops.
+    /// The call stops waiting for a member that accepts no connections, is declared dead, or has failed
+    /// to deliver its state for 10 s. [`MemberState::behind`] lists such members while they are alive.
+    /// The call also returns when the node stops.
     pub async fn caught_up(&self) {
         self.shared.cluster.first_contact().await;
         self.shared.refresh_all();
         let mut awaited = Vec::from_iter(self.shared.lock().behind().cloned());
-        let is_done = |(): &()| {
-            let machine = self.shared.lock();
-            awaited.retain(|name| machine.lacks(name));
-            awaited.is_empty() || self.shared.has_stopped()
-        };
-        drop(self.shared.turns.subscribe().wait_for(is_done).await);
+        let mut turns = self.shared.turns.subscribe();
+        loop {
+            // A member that is completely silent may only be paused.
+            let blocked = self.shared.blocked(false);
+            awaited.retain(|name| self.shared.lock().lacks(name) && !blocked.contains(name));
+            if awaited.is_empty() || self.shared.has_stopped() {
+                return;
+            }
+            drop(timeout(LINK_CHECK, turns.changed()).await);
+        }
     }
 }
 

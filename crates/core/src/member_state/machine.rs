@@ -23,6 +23,8 @@ const RETRY: Duration = Duration::from_millis(100);
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
 /// The pause after a state that did not fit.
 const FULL_RETRY: Duration = Duration::from_secs(30);
+/// The time for which failed fetches of a first copy are worth waiting for.
+const FIRST_COPY: Duration = Duration::from_secs(10);
 /// The number of lost notes after which requests accompany them.
 const NOTES: u32 = 3;
 /// The least time between two notes to a reader, which merges the writes of a busy owner.
@@ -62,6 +64,9 @@ struct Peer {
     /// The peer's newest version that this node has heard of.
     wanted: u64,
     fetch: Attempts,
+    /// The start of the first fetch, and whether one has failed [`FIRST_COPY`] after that.
+    first_fetch: Option<Duration>,
+    is_overdue: bool,
     /// The size of the next delta, if the peer has reported it as large; otherwise 0.
     size: usize,
     /// This node's newest version that the peer has noted.
@@ -146,7 +151,8 @@ impl Machine {
 
     /// Returns `true` if this node waits for the first copy of a member's state.
     pub(super) fn lacks(&self, member: &str) -> bool {
-        self.peers.contains_key(member) && self.table.version(member) == 0
+        self.peers.get(member).is_some_and(|peer| !peer.is_overdue)
+            && self.table.version(member) == 0
     }
 
     /// Returns this node's keys with a prefix, as changes that remove them.
@@ -266,6 +272,7 @@ impl Machine {
                 if self.table.version(&call.to) > stamp.version {
                     peer.fetch = Attempts { due: now, ..Attempts::default() };
                 } else if peer.size == 0 {
+                    peer.is_overdue = peer.first_fetch.is_some_and(|at| now >= at + FIRST_COPY);
                     peer.fetch.back_off(if merged.is_ok() { now } else { now + FULL_RETRY });
                 }
                 merged
@@ -383,6 +390,7 @@ impl Machine {
         for (.., name) in due.into_iter().take(FETCHES.saturating_sub(running)) {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.fetch.running = Some(now);
+            peer.first_fetch.get_or_insert(now);
             let stamp = Stamp { run: peer.run, version: self.table.version(&name) };
             let is_ready = peer.size > 0 || round_trip(&name).is_zero();
             let request =

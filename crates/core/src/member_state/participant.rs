@@ -16,13 +16,13 @@ const SILENCE: Duration = Duration::from_secs(2);
 
 impl Participant for Shared {
     fn report(&self, stats: &mut Stats) {
-        let machine = self.lock();
+        let (behind, machine) = (self.behind().len(), self.lock());
         let (table, name) = (&machine.table, self.cluster.name());
         let mut gauge = |name, help, it: usize| stats.report(Kind::Gauge, name, help, it as u64);
         let help = "Members whose state is visible, including this one.";
         gauge("member_state_members", help, table.members().count());
         let help = "Live members whose state is missing or stale.";
-        gauge("member_state_behind", help, machine.behind().count());
+        gauge("member_state_behind", help, behind);
         let help = "Size of the states of all members, as it counts against their limit.";
         gauge("member_state_bytes", help, table.weight());
         let help = "The share of this member's state in that size.";

@@ -1,5 +1,6 @@
 //! The task that connects the protocol to the node.
 
+use std::collections::BTreeSet;
 use std::iter::from_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +20,7 @@ use crate::events::{EventKind, Events};
 use crate::host::runtime::{JoinSet, sleep};
 use crate::messaging::{Raw, Received, Requests, Subscriber};
 use crate::queues::fanout::Item;
+use crate::streams::routes::Connections;
 use crate::sync::lock;
 use crate::tags::HiddenTag;
 
@@ -54,6 +56,22 @@ impl Shared {
 
     pub(super) fn has_stopped(&self) -> bool {
         self.has_stopped.load(Ordering::SeqCst)
+    }
+
+    /// Returns the members whose state is missing or stale, or from which no change could arrive.
+    pub(super) fn behind(&self) -> BTreeSet<Arc<str>> {
+        let (cut_off, machine) = (self.blocked(true), self.lock());
+        let silent = machine.peers().filter(|name| cut_off.contains(name));
+        machine.behind().chain(silent).cloned().collect()
+    }
+
+    /// Returns the members that this node can't connect to, and whose packets are lost or arrive.
+    pub(super) fn blocked(&self, loses_packets: bool) -> Vec<Arc<str>> {
+        let mut links = self.cluster.broken_links();
+        links.retain(|it| {
+            it.connections == Connections::Blocked && it.loses_packets == loses_packets
+        });
+        links.into_iter().map(|link| link.member).collect()
     }
 
     pub(super) fn knows_holds(&self, member: &str) -> bool {

@@ -90,6 +90,7 @@ mod compression;
 pub(crate) mod dispatch;
 mod error;
 mod failover;
+pub(crate) mod links;
 pub(crate) mod notes;
 pub(crate) mod payload;
 mod publishing;
@@ -125,5 +126,5 @@ pub use crate::user_messages::{
 pub(crate) use dispatch::supports_messages;
 pub(crate) use record_streams::accepting::serve;
 pub(crate) use record_streams::dialing::open as dial;
-pub(crate) use sessions::PING;
+pub(crate) use sessions::{PING, SETTLED};
 pub(crate) use state::Messaging;

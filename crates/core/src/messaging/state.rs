@@ -10,6 +10,7 @@ use super::sessions::in_flight::{InFlight, is_for_application};
 use super::sessions::pool::Sessions;
 use super::sessions::reply::IncomingRequest;
 use super::{ByteStream, Compression, Target};
+use crate::driver::WeakCommands;
 use crate::history::member::Member;
 use crate::queues::work::WorkQueues;
 use crate::random::entropy;
@@ -19,6 +20,7 @@ use crate::shared::Shared;
 /// The state of typed messages that handles and streams share. It does not keep the node running.
 pub(crate) struct Messaging {
     pub(crate) shared: Arc<Shared>,
+    pub(super) driver: WeakCommands,
     pub(crate) compression: Compression,
     pub(crate) sessions: Sessions,
     /// Requests that wait for a subscriber.
@@ -43,11 +45,13 @@ const MAX_ACCEPTED: usize = 1024;
 impl Messaging {
     pub(crate) fn new(
         shared: Arc<Shared>,
+        driver: WeakCommands,
         streams: Arc<WorkQueues<ByteStream>>,
         replicas: Arc<ReplicaSet>,
         compression: Compression,
     ) -> Self {
         Self {
+            driver,
             compression,
             sessions: Sessions::default(),
             requests: WorkQueues::default(),

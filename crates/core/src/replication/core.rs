@@ -70,6 +70,8 @@ pub(crate) struct State {
     pub(crate) is_closed: bool,
     /// The number of packets and streams refused because of their key, label or name.
     pub(crate) refused: u64,
+    /// Some peers whose confirmations are overdue, until the task has passed them to the link.
+    pub(super) overdue: BTreeSet<SocketAddr>,
     /// The number of own writes that lost to concurrent ones.
     pub(super) lost: u64,
     /// The error of the last write to the file.
@@ -88,6 +90,9 @@ pub(super) const FIRST_RETRY: Duration = Duration::from_millis(25);
 pub(super) const LONGEST_RETRY: Duration = Duration::from_millis(400);
 /// The most peers to ask at once, so that their answers fit into the receive buffer.
 const MAX_ASKED: usize = 512;
+/// The wait for confirmations on a LAN after which the links to some of those peers are tested.
+const OVERDUE: Duration = Duration::from_millis(300);
+const MAX_OVERDUE: usize = 8;
 /// The longest wait for peers before an orderly end, besides the round trips for a pull on a new stream.
 const HANDOVER: Duration = Duration::from_secs(1);
 const HANDOVER_ROUND_TRIPS: u32 = 8;
@@ -114,6 +119,7 @@ impl Core {
             machine,
             is_closed: false,
             refused: 0,
+            overdue: BTreeSet::new(),
             lost: 0,
             disk_error: None,
             disk_errors: 0,
@@ -184,13 +190,16 @@ impl Core {
         missing: impl Fn(&Machine, &[SocketAddr]) -> Option<Vec<SocketAddr>>,
     ) {
         let missing = |machine: &Machine| missing(machine, &Vec::from_iter(machine.holders(id)));
-        let mut pause = FIRST_RETRY;
+        let (mut pause, began) = (FIRST_RETRY, Instant::now());
         for round in 0.. {
             let rtt = {
                 // As an input, each retry of a waiting write would wake all others.
-                let machine = &mut self.lock().machine;
+                let State { machine, overdue, .. } = &mut *self.lock();
                 let peers = missing(machine).unwrap_or_default();
                 let start = (round * MAX_ASKED).checked_rem(peers.len()).unwrap_or(0);
+                if began.elapsed() >= OVERDUE + 4 * machine.round_trip() {
+                    overdue.extend(peers.iter().skip(start).take(MAX_OVERDUE));
+                }
                 for &peer in peers.iter().cycle().skip(start).take(peers.len().min(MAX_ASKED)) {
                     // Many peers get the write sooner from each other than from this node.
                     if peers.len() <= 8 || pause == LONGEST_RETRY {

@@ -24,6 +24,9 @@ pub(crate) trait Link: Send + Sync + 'static {
     /// Sends a packet, which may get lost.
     fn send(&self, to: SocketAddr, packet: &[u8]);
 
+    /// Notes that the confirmation of a peer is overdue, so packets may be lost.
+    fn doubt(&self, _peer: SocketAddr) {}
+
     /// Opens a stream. `ConnectionRefused` means that the peer's replica has ended.
     fn dial(
         &self,

@@ -67,6 +67,8 @@ async fn send(core: &Core, link: &Arc<impl Link>) {
                 _ => {}
             }
         }
+        let overdue = std::mem::take(&mut core.lock().overdue);
+        overdue.into_iter().for_each(|peer| link.doubt(peer));
         feeds.tidy();
         log_warnings(core, &mut logged);
         tokio::select! {

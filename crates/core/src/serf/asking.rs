@@ -31,7 +31,7 @@ impl Serf {
         SendingQuery { serf: self.clone(), question, to: Target::all(), is_unhurried: false }
     }
 
-    /// Tests whether this node reaches the live members of a target, and returns the result for each.
+    /// Tests whether this node reaches the live members of a target without a relay, and returns the result for each.
     ///
     /// # Errors
     ///
@@ -50,7 +50,12 @@ impl Serf {
             // Nobody subscribes, so that the node itself answers.
             let is_there =
                 matches!(result, Err(CallError::NotSent { why: NotSent::NoSubscriber { .. }, .. }));
-            results.push(Answer { member, result: if is_there { Ok(()) } else { result } });
+            let mut result = if is_there { Ok(()) } else { result };
+            if cluster.node.shared.traffic.routes.connections(&member).relay().is_some() {
+                let why = NotSent::Unreachable { kind: std::io::ErrorKind::HostUnreachable };
+                result = Err(CallError::not_sent(&member, why));
+            }
+            results.push(Answer { member, result });
         }
         let mut waiting = agents;
         while !waiting.is_empty()

@@ -16,7 +16,7 @@ pub(crate) struct Connector {
     transport: Weak<AnyTransport>,
     /// The time limit for each step.
     pub(crate) within: Duration,
-    checks_names: bool,
+    pub(crate) checks_names: bool,
     /// Logs the warning about a transport that hides the certificates of its peers.
     warning: Once,
 }

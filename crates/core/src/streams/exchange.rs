@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use mingle_proto::{Answer, Content, ExchangeEnd, ExchangeId};
 use mingle_wire::messaging::Opening;
-use mingle_wire::{Polled, Side, StreamDecoder, StreamError, StreamMessage};
+use mingle_wire::{Parties, Polled, Side, StreamDecoder, StreamError, StreamMessage};
 use tokio::io::{AsyncRead as _, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::field::{self, Empty};
@@ -26,7 +26,7 @@ use crate::refusals::OWN_NAME;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::inbound::{Entry, Inbound};
-use crate::streams::{lanes, parties};
+use crate::streams::{lanes, parties, relay};
 use crate::transport::refusal::{Explained, other_transport};
 use crate::transport::{AnyStream, AnyTransport, PeerIdentity, Transport as _};
 
@@ -240,10 +240,16 @@ pub(crate) async fn accept<F: Future<Output = ()>>(
     open.entry = Some(entry);
     let mut number = None;
     let work = async {
-        let body = match open.read_first(within / PART_FOR_HEAD).await {
+        let mut body = match open.read_first(within / PART_FOR_HEAD).await {
             Ok(body) => body,
             Err(error) => return open.on_read_error(error).await,
         };
+        if let Some((parties, Opening::Relayed { from })) = relay::opening(&body) {
+            body = match Box::pin(open.read_relayed(parties, from)).await {
+                Ok(body) => body,
+                Err(error) => return open.on_read_error(error).await,
+            };
+        }
         number = lanes::number(&body);
         if number.is_some() {
             open.permit = None;
@@ -261,7 +267,12 @@ pub(crate) async fn accept<F: Future<Output = ()>>(
     };
     match in_time(within, &tallies, span, work).await {
         Outcome::Message { open, body } if number == Some(Opening::NUMBER) => {
-            serve(*open, body).await;
+            match relay::opening(&body) {
+                Some((parties, Opening::Relay { to })) => {
+                    Box::pin(relay::forward(*open, parties, to, within)).await;
+                }
+                _ => serve(*open, body).await,
+            }
             Outcome::Ended(ExchangeEnd::Closed, Detail::None)
         }
         Outcome::Message { open, body } if number.is_some() => {
@@ -474,6 +485,32 @@ impl Open {
         };
         timeout(begin_within, head).await.unwrap_or(Err(ReadError::TimedOut))?;
         self.read_message().await
+    }
+
+    /// Accepts a stream that a relay has announced, and reads the first message of its dialer.
+    async fn read_relayed(
+        &mut self,
+        parties: Parties<'_>,
+        from: &str,
+    ) -> Result<Vec<u8>, ReadError> {
+        self.permit = None;
+        if !relay::arrive(self, parties).await {
+            return Err(ReadError::Closed);
+        }
+        let dialer = self.shared.published.timeline.member(from);
+        self.peer = dialer.map_or(self.peer, |it| it.address());
+        (self.decoder, self.has_sent) = (StreamDecoder::new(Side::Dialer), false);
+        self.sealing = self.shared.traffic.sealer.current();
+        let body = self.read_message().await?;
+        let is_second_hop = matches!(
+            relay::opening(&body),
+            Some((_, Opening::Relay { .. } | Opening::Relayed { .. }))
+        );
+        if is_second_hop || lanes::number(&body).is_none() {
+            self.shared.traffic.tallies.count(Tally::RelayedStreamsRejected);
+            return Err(ReadError::Closed);
+        }
+        Ok(body)
     }
 
     /// Waits until the first message may be answered. A large one frees its permit in the meantime.

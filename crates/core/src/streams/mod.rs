@@ -5,3 +5,6 @@ pub(crate) mod exchange;
 pub(crate) mod inbound;
 pub(crate) mod lanes;
 mod parties;
+pub(crate) mod relay;
+pub(crate) mod routes;
+pub(crate) mod routing;

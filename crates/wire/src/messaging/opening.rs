@@ -18,11 +18,29 @@ pub enum Opening<'a> {
     },
     /// A message for many members, which the listener passes on.
     Transfer,
+    /// Asks the listener to connect to a member, and to copy all further bytes. Since dialect 5.
+    Relay {
+        /// The name of that member.
+        to: &'a str,
+    },
+    /// A relay announces that all further bytes are a member's new stream. Since dialect 5.
+    Relayed {
+        /// The name of that member.
+        from: &'a str,
+    },
+    /// One record, which the listener sends back. Since dialect 5.
+    Test,
+    /// Records in both directions, each with the body of a packet. Since dialect 5.
+    Packets,
 }
 
 const SESSION: u8 = 1;
 const BYTES: u8 = 2;
 const TRANSFER: u8 = 3;
+const RELAY: u8 = 4;
+const RELAYED: u8 = 5;
+const TEST: u8 = 6;
+const PACKETS: u8 = 7;
 
 impl<'a> Opening<'a> {
     /// The number of the first message on these streams.
@@ -36,13 +54,18 @@ impl<'a> Opening<'a> {
     #[must_use]
     pub fn encode(self, salt: &[u8; SALT]) -> Vec<u8> {
         let mut out = salt.to_vec();
-        match self {
-            Self::Session => out.push(SESSION),
-            Self::Bytes { name } => {
-                out.push(BYTES);
-                write_name(name, &mut out);
-            }
-            Self::Transfer => out.push(TRANSFER),
+        let (kind, name) = match self {
+            Self::Session => (SESSION, None),
+            Self::Bytes { name } => (BYTES, Some(name)),
+            Self::Transfer => (TRANSFER, None),
+            Self::Relay { to } => (RELAY, Some(to)),
+            Self::Relayed { from } => (RELAYED, Some(from)),
+            Self::Test => (TEST, None),
+            Self::Packets => (PACKETS, None),
+        };
+        out.push(kind);
+        if let Some(name) = name {
+            write_name(name, &mut out);
         }
         out
     }
@@ -78,6 +101,10 @@ impl<'a> Opening<'a> {
             SESSION => Self::Session,
             BYTES => Self::Bytes { name: reader.name()? },
             TRANSFER => Self::Transfer,
+            RELAY => Self::Relay { to: reader.name()? },
+            RELAYED => Self::Relayed { from: reader.name()? },
+            TEST => Self::Test,
+            PACKETS => Self::Packets,
             _ => return Err(DecodeError::UnsupportedType),
         };
         Ok((opening, salt, Keying::of(reader.0)))

@@ -26,6 +26,8 @@ const FIRST_WINDOW: usize = 16;
 const WINDOW_PER_RELAY: usize = 4;
 /// The pause before a notice is repeated on a LAN.
 const RETRY: Duration = Duration::from_millis(100);
+/// The try from which the link to a member is in doubt.
+const OVERDUE: usize = 3;
 /// The time without any confirmation after which the remaining members count as silent on a LAN.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -133,6 +135,9 @@ impl<'a> Canvass<'a> {
         *tries += 1;
         if self.direct.len() < MAX_DIRECT {
             self.direct.insert(member.name().into());
+        }
+        if *tries >= OVERDUE && self.direct.contains(member.name()) {
+            self.cluster.node.shared.traffic.routes.doubt(&member);
         }
         // Every second try takes a relay, in case only the direct link is broken.
         if self.direct.contains(member.name()) && (*tries % 2 == 1 || self.relays.is_empty()) {

@@ -1,5 +1,6 @@
 //! The steps of a departure, in order.
 
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use super::report::Unfinished;
 use super::schedule::{Schedule, wait_until};
 use super::{goodbye, handover};
 use crate::cluster::Cluster;
-use crate::host::runtime::{sleep_until, timeout, timeout_at};
+use crate::host::runtime::{JoinSet, sleep, sleep_until, timeout, timeout_at};
+use crate::messaging::SETTLED;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -36,6 +38,10 @@ const LAST_REQUESTS: Duration = Duration::from_millis(200);
 const LAST_UNCONFIRMED_REQUESTS: Duration = Duration::from_secs(1);
 /// The time after its start within which a node reaches a seed over the longest supported link.
 const FIRST_CONTACT: Duration = Duration::from_secs(4);
+/// The pause between questions to callers that have not closed their sessions.
+const UNCLOSED: Duration = Duration::from_millis(250);
+/// A response from this time before a departure still belongs to it, and its loss is reported.
+const RECENT: Duration = Duration::from_secs(2);
 /// The longest wait for a council that has enough live voters, but makes no decision.
 const LAST_RELEASES: Duration = Duration::from_secs(30);
 
@@ -87,6 +93,7 @@ async fn prepare(
 ) -> Vec<Unfinished> {
     let (messaging, mut unfinished) = (&cluster.layers.messaging, Vec::new());
     let participants = cluster.layers.features.all();
+    let began = Instant::now();
     finish_joining(cluster, schedule.draining).await;
     let was_alone = cluster.node.shared.published.live_others().is_empty();
     let mut given_up = messaging.in_flight.callers(&cluster.node.shared.published);
@@ -113,7 +120,7 @@ async fn prepare(
         for delivery in participants.iter().filter_map(|it| Arc::clone(it).deliver(end)) {
             unfinished.extend(delivery.await);
         }
-        deliver_responses(cluster, end, &given_up).await
+        deliver_responses(cluster, began..end, &given_up).await
     };
     let (responses, writes) = tokio::join!(responses, handover::run(cluster, end, was_alone));
     unfinished.extend(responses.into_iter().chain(writes));
@@ -167,7 +174,7 @@ pub(super) async fn finish(application: Option<Application>) {
 /// `given_up` are the callers that were dead before the departure began.
 async fn deliver_responses(
     cluster: &Cluster,
-    end: Instant,
+    Range { start, end }: Range<Instant>,
     given_up: &[Arc<str>],
 ) -> Option<Unfinished> {
     let in_flight = &cluster.layers.messaging.in_flight;
@@ -178,7 +185,29 @@ async fn deliver_responses(
     };
     let is_dead = |name: &Arc<str>| is_gone(cluster, name);
     in_flight.finish_sessions();
-    wait_until(end, || callers().iter().all(is_dead)).await;
+    // A session that a broken link has cut off never ends, so its member is asked on another one.
+    let ask = async {
+        let mut questions = JoinSet::new();
+        loop {
+            sleep(UNCLOSED).await;
+            while let Some(response) = questions.try_join_next() {
+                if let (Ok(Some(name)), Some(time)) = (response, start.checked_sub(RECENT)) {
+                    in_flight.forget_before(String::as_str(&name), time);
+                }
+            }
+            if questions.is_empty() {
+                for name in callers() {
+                    let question = cluster.raw(SETTLED).request(&*name, "");
+                    questions.spawn(async move { question.await.ok().map(|_| name.to_string()) });
+                }
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = wait_until(end, || callers().iter().all(is_dead)) => {}
+        () = ask => {}
+    }
     let mut members = callers();
     members.retain(|name| !(given_up.contains(name) && is_dead(name)));
     (!members.is_empty()).then_some(Unfinished::Responses { members })

@@ -221,9 +221,13 @@ impl Forwarding {
                 let after = self.patience.map(|patience| patience.with(slice::from_ref(&member)));
                 let bypass = Bypass { attempt: attempt.id, after, report: Some(report.clone()) };
                 let this = Arc::clone(self);
-                running.spawn(
-                    async move { (attempt.id, give(&this, &member, attempt, bypass).await) },
-                );
+                running.spawn(async move {
+                    let (id, result) = (attempt.id, give(&this, &member, attempt, bypass).await);
+                    if result.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::TimedOut) {
+                        this.shared.traffic.routes.doubt(&member);
+                    }
+                    (id, result)
+                });
             }
             let finished = tokio::select! {
                 biased;

@@ -13,6 +13,7 @@ use super::bytes::ByteStream;
 use super::records::{Agreed, Records};
 use crate::host::runtime::timeout;
 use crate::messaging::Messaging;
+use crate::messaging::links::{trials, tunnel};
 use crate::messaging::publishing::transfer;
 use crate::messaging::sessions::serving::Serving;
 use crate::queues::work::WorkQueue;
@@ -46,6 +47,8 @@ pub(crate) async fn serve(
             Service::Bytes(queue) => {
                 queue.push(ByteStream::new(records, sender, &shared, Some(slot)));
             }
+            Service::Test => drop(timeout(within, trials::respond(records)).await),
+            Service::Packets => Box::pin(tunnel::serve(&messaging, records, &sender)).await,
             Service::Transfer => {
                 let stream = ByteStream::new(records, sender, &shared, Some(slot));
                 let Messaging { transfers, topics, .. } = &*messaging;
@@ -70,6 +73,8 @@ enum Service {
     Session,
     Bytes(Arc<WorkQueue<ByteStream>>),
     Transfer,
+    Test,
+    Packets,
 }
 
 /// Answers the first message. Returns `None` if the stream was refused.
@@ -114,6 +119,8 @@ fn decide(
     let (service, slots) = match opening {
         Opening::Session => (Service::Session, &messaging.served),
         Opening::Transfer => (Service::Transfer, &messaging.served),
+        Opening::Test => (Service::Test, &messaging.served),
+        Opening::Packets => (Service::Packets, &messaging.served),
         Opening::Bytes { name } => {
             let queue = messaging.streams.get(name).ok_or(Accepted::NoSubscriber)?;
             if queue.len() >= MAX_WAITING {

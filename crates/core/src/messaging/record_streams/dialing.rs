@@ -16,6 +16,8 @@ use crate::random::entropy;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{MESSAGES, Open, ReadError};
+use crate::streams::routing;
+use crate::transport::AnyStream;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::messaging::dialing";
@@ -41,7 +43,8 @@ pub(super) async fn open_if(
     let attempts = async {
         loop {
             let key = primary();
-            match open_stream(shared, member, opening, is_wanted).await {
+            let attempt = |relay| open_via(shared, member, opening, relay, is_wanted);
+            match routing::follow(shared, member, attempt).await.unwrap_or_else(unreachable) {
                 // A rotation can retire the key while the first message is on its way.
                 Err(NotSent::Disconnected) if primary() != key => {}
                 result => return result,
@@ -54,20 +57,37 @@ pub(super) async fn open_if(
     })
 }
 
-async fn open_stream(
+#[expect(clippy::needless_pass_by_value, reason = "it handles the error of a result")]
+pub(crate) fn unreachable(error: io::Error) -> Result<Records, NotSent> {
+    Err(NotSent::Unreachable { kind: error.kind() })
+}
+
+/// Makes one attempt, directly or through a relay. The outer error means that no connection was made.
+pub(crate) async fn open_via(
     shared: &Arc<Shared>,
     member: &Member,
     opening: Opening<'_>,
+    relay: Option<Arc<str>>,
     is_wanted: &(dyn Fn() -> bool + Sync),
+) -> io::Result<Result<Records, NotSent>> {
+    let stream = routing::connect(shared, member, relay.as_deref()).await;
+    let stream = stream.inspect_err(|_| shared.traffic.tallies.count(Tally::DialsFailed))?;
+    if !is_wanted() {
+        return Ok(Err(NotSent::TimedOut));
+    }
+    Ok(begin(shared, member, opening, stream).await.map(|mut records| {
+        records.relay = relay;
+        records
+    }))
+}
+
+async fn begin(
+    shared: &Arc<Shared>,
+    member: &Member,
+    opening: Opening<'_>,
+    stream: AnyStream,
 ) -> Result<Records, NotSent> {
     let to = member.address();
-    let stream = shared.traffic.connector.dial(to).await.map_err(|error| {
-        shared.traffic.tallies.count(Tally::DialsFailed);
-        NotSent::Unreachable { kind: error.kind() }
-    })?;
-    if !is_wanted() {
-        return Err(NotSent::TimedOut);
-    }
     let side = "dialled";
     let span =
         info_span!(target: TARGET, "exchange", peer = %to, side, content = MESSAGES, error = Empty);

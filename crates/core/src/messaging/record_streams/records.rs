@@ -46,6 +46,8 @@ pub(crate) struct Agreed {
 pub(crate) struct Records {
     stream: AnyStream,
     pub(crate) peer: SocketAddr,
+    /// The member through which this node has dialled.
+    pub(crate) relay: Option<Arc<str>>,
     shared: Arc<Shared>,
     writer: RecordWriter,
     reader: RecordReader,
@@ -77,7 +79,8 @@ impl Records {
         let writer = RecordWriter::new(side, salts, &sealing.envelope).keying(keying);
         let reader = RecordReader::new(theirs, salts, &sealing.envelope).keying(keying);
         let (nonces, out) = (Nonces::default(), Vec::new());
-        Self { stream, peer, shared, writer, reader, removed_keys: None, nonces, out, written: 0 }
+        let (relay, removed_keys) = (None, None);
+        Self { stream, peer, relay, shared, writer, reader, removed_keys, nonces, out, written: 0 }
     }
 
     /// Goes on accepting the keys that are removed from now on, because records may wait until the
@@ -106,6 +109,11 @@ impl Records {
         let nonce = || sealing.nonce(|nonce| self.nonces.fill(nonce));
         let write = |out: &mut Vec<u8>| out.extend_from_slice(record);
         self.writer.write_with(&sealing.envelope, nonce, &mut self.out, write);
+    }
+
+    pub(crate) async fn send(&mut self, record: &[u8]) -> io::Result<()> {
+        self.put(record);
+        std::future::poll_fn(|context| self.poll_flush(context)).await
     }
 
     /// Writes all records. Pending until the stream has accepted them.

@@ -19,6 +19,7 @@ use super::PING;
 use super::frames::{Ended, FrameStream};
 use super::watchdog::{Alarm, Watchdog};
 use crate::history::member::Member;
+use crate::host::Clock;
 use crate::host::runtime::sleep_until;
 use crate::messaging::error::{NotSent, Unclear};
 use crate::messaging::failover::Progress;
@@ -57,6 +58,14 @@ struct State {
     link: Link,
     /// `true` once another session takes the new calls.
     is_replaced: bool,
+    /// The member that relays the open stream.
+    relay: Option<Arc<str>>,
+    /// `true` if new connections to the member take another way.
+    is_rerouted: bool,
+    /// The time from which a silence makes the next call wait for a ping; `None` if it never does.
+    stale_from: Option<Instant>,
+    /// Set while calls wait for that ping, and contains its frame until that is written.
+    check: Option<Vec<u8>>,
     /// The number of the watchdog's call, until anything arrives.
     ping: Option<u32>,
     /// The earliest time for the next [`Waiter::Sample`].
@@ -77,6 +86,18 @@ enum Link {
 impl State {
     fn send_ping(&mut self, waiter: Waiter, deadline: Instant) -> u32 {
         self.caller.call(ping(), deadline, waiter)
+    }
+
+    /// Holds back further calls until a session that has been silent responds. The link may have broken
+    /// meanwhile, and only a call that is unsent can take another way.
+    fn check_if_stale(&mut self, clock: &Clock) {
+        let Some(stale_from) = self.stale_from.filter(|_| self.ping.is_none()) else { return };
+        let (now, mut frame) = (clock.now(), Vec::new());
+        if now >= stale_from {
+            self.ping = Some(self.send_ping(Waiter::Watchdog, now + IDLE));
+            self.caller.write(now, &mut frame);
+            (self.stale_from, self.check) = (None, Some(frame).filter(|it| !it.is_empty()));
+        }
     }
 
     fn progress(&self, id: u32, now: Instant, grace: Duration) -> Progress {
@@ -195,10 +216,12 @@ impl Session {
         message: Outgoing,
         deadline: Instant,
         stall: Option<Duration>,
+        clock: &Clock,
     ) -> Option<Pending<'_>> {
         let (waiter, answer) = oneshot::channel();
         let id = self.change(|state| {
             state.cut.is_none().then(|| {
+                state.check_if_stale(clock);
                 let id = state.caller.call(message, deadline, Waiter::Caller(waiter));
                 if let Some(stall) = stall {
                     state.caller.follow_progress(id, stall);
@@ -241,9 +264,26 @@ impl Session {
         })
     }
 
-    fn on_open(&self, now: Instant) {
+    pub(super) fn is_rerouted(&self) -> bool {
+        lock(&self.state).is_rerouted
+    }
+
+    /// Notes the way that works. A session on another way takes no more calls, and ends if it has been
+    /// stalled for `grace`, so that its callers need not wait for their time limits.
+    pub(super) fn reroute(&self, relay: Option<&Arc<str>>, now: Instant, grace: Duration) {
         let mut state = lock(&self.state);
-        state.link = Link::Open;
+        if matches!(state.link, Link::Connecting | Link::Overdue) || state.relay.as_ref() == relay {
+            return;
+        }
+        state.is_rerouted = true;
+        let is_lost = matches!(state.link, Link::Stalled(since) if now.since(since) >= grace);
+        drop(state);
+        if is_lost { self.close(Cut::Disconnected) } else { self.retire() }
+    }
+
+    fn on_open(&self, now: Instant, relay: Option<Arc<str>>) {
+        let mut state = lock(&self.state);
+        (state.link, state.relay) = (Link::Open, relay);
         // The handshakes can take most of the time of the calls that wait for them.
         state.caller.note_progress(0, now);
     }
@@ -262,6 +302,7 @@ impl Session {
     fn on_alarm(&self, alarm: Alarm, now: Instant) {
         let state = &mut *lock(&self.state);
         match alarm {
+            Alarm::Ping if state.ping.is_some() => {}
             Alarm::Ping => state.ping = Some(state.send_ping(Waiter::Watchdog, now + IDLE)),
             Alarm::Stall => {
                 state.link = Link::Stalled(now);
@@ -338,7 +379,9 @@ impl Session {
         while let Some(ended) = state.caller.poll_expired(now) {
             expired.push(ended);
         }
-        if let Some(body) = body {
+        if let Some(frame) = &mut state.check {
+            body.into_iter().for_each(|body| body.append(frame));
+        } else if let Some(body) = body {
             if self.priority == Priority::Urgent(0)
                 && state.caller.open_calls() > 0
                 && state.next_sample <= Some(now)
@@ -362,10 +405,16 @@ impl Session {
     }
 
     /// Processes the frames of a record. Returns `false` if the member broke the protocol.
-    fn take_frames(&self, record: &[u8], now: Instant, sample: &mut Option<Duration>) -> bool {
+    fn take_frames(
+        &self,
+        record: &[u8],
+        (now, stale_from): (Instant, Option<Instant>),
+        sample: &mut Option<Duration>,
+    ) -> bool {
         let mut ended = Vec::new();
         let mut state = lock(&self.state);
-        (state.link, state.ping) = (Link::Open, None);
+        (state.link, state.ping, state.stale_from) = (Link::Open, None, stale_from);
+        state.check.take_if(|frame| frame.is_empty());
         let is_valid = frames(record).all(|frame| {
             let result = frame.map_err(Into::into).and_then(|frame| state.caller.handle(frame));
             result.is_ok_and(|end| {
@@ -405,6 +454,8 @@ impl Session {
 
 /// The time after which an unused session ends. The listener waits longer.
 pub(super) const IDLE: Duration = Duration::from_secs(30);
+/// The silence after which a call waits for a ping.
+const STALE: Duration = Duration::from_secs(3);
 /// The most records to write and to read before other tasks have their turn.
 const ROUNDS: usize = 32;
 
@@ -430,12 +481,18 @@ pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>, member: Arc<
     });
     let cut = match opened.await {
         Ok(records) => {
+            let relay = records.relay.clone();
             let frames = FrameStream::new(records, Arc::clone(&shared));
             let (used, shared, session) = (shared.clock.now(), &shared, &*session);
-            session.on_open(used);
+            session.on_open(used, relay);
             let (mut watchdog, name) = (Watchdog::new(used.since(began)), member.name());
             watchdog.set_round_trip(member.round_trips.typical());
-            let mut running = Running { name, frames, shared, session, timer, watchdog, used };
+            // At a distance, the ping would double the time of a call. Urgent calls repeat themselves.
+            let known = shared.published.live_member(name);
+            let is_checked = session.priority == Priority::Normal
+                && known.is_some_and(|it| it.round_trips.typical().is_zero());
+            let mut running =
+                Running { name, frames, shared, session, timer, watchdog, used, is_checked };
             poll_fn(|context| running.poll(context)).await
         }
         Err(why) => {
@@ -456,6 +513,8 @@ struct Running<'s> {
     watchdog: Watchdog,
     /// The time of the last call.
     used: Instant,
+    /// `true` if a call after a long silence waits for a ping.
+    is_checked: bool,
 }
 
 impl Running<'_> {
@@ -475,10 +534,10 @@ impl Running<'_> {
                 self.used = now;
                 self.watchdog.sent(now);
             }
-            let mut sample = None;
+            let (mut sample, times) = (None, (now, self.is_checked.then(|| now + STALE)));
             let received = self
                 .frames
-                .poll_receive(context, |record| session.take_frames(record, now, &mut sample));
+                .poll_receive(context, |record| session.take_frames(record, times, &mut sample));
             if let Some(time) = sample
                 && let Some(member) = self.shared.published.live_member(self.name)
             {
@@ -495,6 +554,11 @@ impl Running<'_> {
                     ready!(self.timer.poll_until(context, self.shared, Some(due)));
                     if let Some(alarm) = self.watchdog.poll(now) {
                         session.on_alarm(alarm, now);
+                        if alarm == Alarm::Stall
+                            && let Some(member) = self.shared.published.live_member(self.name)
+                        {
+                            self.shared.traffic.routes.doubt(&member);
+                        }
                     } else if now >= self.used + IDLE && session.close_if_unused() {
                         return Poll::Ready(Cut::Idle);
                     }

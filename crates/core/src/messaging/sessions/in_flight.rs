@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 
+use tokio::time::Instant;
+
 use super::served::Served;
 use crate::shared::Published;
 use crate::sync::lock;
@@ -58,6 +60,13 @@ impl InFlight {
         };
         let used = sessions.iter().filter(|(peer, it)| it.has_served() && !has_moved(peer));
         BTreeSet::from_iter(used.map(|(peer, _)| Arc::clone(&peer.name))).into_iter().collect()
+    }
+
+    /// Stops waiting for those sessions of a member whose last response is older than this.
+    pub(crate) fn forget_before(&self, caller: &str, time: Instant) {
+        let sessions = lock(&self.sessions);
+        let of_caller = sessions.iter().filter(|(peer, _)| *peer.name == *caller);
+        of_caller.for_each(|(_, session)| session.forget_before(time));
     }
 
     /// Ends the sessions of those members after their last responses.

@@ -11,3 +11,6 @@ mod watchdog;
 
 /// The name of a request without a subscriber, which a node of any version refuses at once.
 pub(crate) const PING: &str = "mingle/ping";
+/// The name of a request that succeeds if its receiver awaits no response from its sender. A node before
+/// dialect 5 refuses it.
+pub(crate) const SETTLED: &str = "mingle/settled";

@@ -61,6 +61,7 @@ impl Sessions {
             let has_room = || all.filter(|it| it.is_open()).count() < MAX_SESSIONS;
             if session.is_open()
                 && session.address == member.address()
+                && !session.is_rerouted()
                 && !(session.is_stalled() && has_room())
             {
                 return (Arc::clone(session), false);
@@ -84,6 +85,28 @@ impl Sessions {
     /// Returns `true` if a member does not respond on its newest session.
     pub(crate) fn is_silent(&self, name: &str) -> bool {
         lock(&self.open).get(name).and_then(|all| all.last()).is_some_and(|it| it.is_silent())
+    }
+
+    /// Returns `true` if a call that may be the application's waits for this member.
+    pub(crate) fn awaits(&self, name: &str) -> bool {
+        let is_waiting = |it: &Arc<Session>| it.priority == Priority::Normal && it.open_calls() > 0;
+        lock(&self.open).get(name).into_iter().flatten().any(is_waiting)
+    }
+
+    pub(crate) fn is_open(&self, name: &str) -> bool {
+        lock(&self.open).get(name).into_iter().flatten().any(|session| session.is_open())
+    }
+
+    /// Moves new calls to a member onto the way that works: through this relay, or directly.
+    pub(crate) fn reroute(
+        &self,
+        name: &str,
+        relay: Option<&Arc<str>>,
+        now: Instant,
+        grace: Duration,
+    ) {
+        let sessions = lock(&self.open).get(name).cloned().unwrap_or_default();
+        sessions.iter().for_each(|session| session.reroute(relay, now, grace));
     }
 
     /// Ends the sessions to a member that is gone.
@@ -168,7 +191,7 @@ pub(crate) async fn call(
 ) -> Result<Response, CallFailure> {
     for tries in 1.. {
         let (session, is_new) = sessions.get_or_add(member, priority);
-        let pending = session.call(message.clone(), deadline, stall);
+        let pending = session.call(message.clone(), deadline, stall, &node.shared.clock);
         if let (Some(tracker), Some(pending)) = (tracker, &pending) {
             *lock(&tracker.call) = Some((Arc::clone(&session), pending.id));
         }

@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::task::{Context, Poll, Waker};
 
 use mingle_messaging::{Answer, Responder};
+use tokio::time::Instant;
 
 use crate::sync::lock;
 
@@ -21,6 +22,8 @@ pub(super) struct State {
     is_closed: bool,
     /// The number of requests that the application works on; `None` before the first.
     handlers: Option<usize>,
+    /// The time at which the application last finished a request.
+    last_response: Option<Instant>,
     /// `true` if the node shuts down.
     is_finishing: bool,
 }
@@ -38,7 +41,18 @@ impl Served {
     }
 
     pub(super) fn end_handler(&self) {
-        self.change(|state| state.handlers = state.handlers.map(|count| count - 1));
+        self.change(|state| {
+            state.handlers = state.handlers.map(|count| count - 1);
+            state.last_response = Some(Instant::now());
+        });
+    }
+
+    /// Forgets the responses so far, if the last one is older than this.
+    pub(super) fn forget_before(&self, time: Instant) {
+        let mut state = lock(&self.0);
+        if state.handlers == Some(0) && state.last_response < Some(time) {
+            state.handlers = None;
+        }
     }
 
     /// Returns `true` if the application has taken any request of this session.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use mingle_messaging::{Answer, Event, Incoming};
 use mingle_wire::messaging::{Body, Outcome, Purpose, frames};
 
+use super::SETTLED;
 use super::frames::{Ended, FrameStream};
 use super::in_flight::Caller;
 use super::reply::{IncomingRequest, ReplyTo};
@@ -167,6 +168,11 @@ impl Peer {
                 if is_request && self.messaging.requests.get(&name).is_none() {
                     self.session.answer(id, Answer::empty(Outcome::NoSubscriber));
                 }
+            }
+            Event::Called(Incoming { id, name, .. })
+                if *name == *SETTLED && !self.messaging.sessions.awaits(&self.name) =>
+            {
+                self.session.answer(id, Answer::empty(Outcome::Done));
             }
             Event::Called(incoming) => self.deliver(incoming),
             Event::Cancelled { id } => self.session.cancel(Some(id)),

@@ -25,6 +25,7 @@ use crate::host::runtime::timeout;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{MAX_DIRECT, MESSAGES, Open, Outcome, ReadError, connect};
+use crate::streams::routing;
 use crate::transport::AnyTransport;
 use crate::user_messages::Recipient;
 
@@ -59,7 +60,7 @@ pub(crate) async fn run(
             Ok((passed, stream)) => {
                 answer(reply, Ok(passed));
                 if let Some(OpenLane { open, _slot }) = stream {
-                    Sending::new(open, within).run(&mut queue).await;
+                    Sending::new(open, within).run(&mut queue, peer.name.as_deref()).await;
                     peer.proven_until = None;
                 }
             }
@@ -169,7 +170,19 @@ async fn begin(
     payload: &[u8],
 ) -> Result<(Open, bool), SendError> {
     let to = peer.address;
-    let stream = connect(transport, shared, to).await.map_err(|(end, _)| failed(to, end))?;
+    let member = peer.name.as_ref().and_then(|name| shared.published.live_member(name));
+    let stream = match member.filter(|it| it.address() == to).as_deref() {
+        Some(member) => {
+            let attempt = |relay: Option<Arc<str>>| async move {
+                routing::connect(shared, member, relay.as_deref()).await
+            };
+            Box::pin(routing::follow(shared, member, attempt)).await.map_err(|_| {
+                shared.traffic.tallies.count(Tally::DialsFailed);
+                failed(to, ExchangeEnd::Unreachable)
+            })?
+        }
+        None => connect(transport, shared, to).await.map_err(|(end, _)| failed(to, end))?,
+    };
     let side = "dialled";
     let span =
         info_span!(target: TARGET, "exchange", peer = %to, side, content = MESSAGES, error = Empty);
@@ -248,7 +261,10 @@ impl Sending {
     }
 
     /// Sends messages until the stream breaks or is idle.
-    async fn run(mut self, queue: &mut mpsc::Receiver<Outgoing>) {
+    async fn run(mut self, queue: &mut mpsc::Receiver<Outgoing>, name: Option<&str>) {
+        let (shared, name) = (Arc::clone(&self.open.shared), name.unwrap_or_default());
+        let relay = || shared.traffic.routes.connections(name).relay().cloned();
+        let first_relay = relay();
         let end = loop {
             if let Ok(end) = timeout(CHECK_INTERVAL, poll_fn(|cx| self.poll(cx, queue))).await {
                 break end;
@@ -257,6 +273,14 @@ impl Sending {
             if self.waiting.front().is_some_and(|first| first.due <= now) {
                 self.open.shared.traffic.tallies.count(Tally::StreamsTimedOut);
                 break failed(self.open.peer, ExchangeEnd::TimedOut);
+            }
+            let is_late = |first: &Unacknowledged| first.due + CHECK_INTERVAL <= now + self.within;
+            let is_late = self.waiting.front().is_some_and(is_late);
+            if relay() != first_relay && (is_late || self.waiting.is_empty()) {
+                break failed(self.open.peer, ExchangeEnd::Broken);
+            }
+            if let Some(member) = shared.published.live_member(name).filter(|_| is_late) {
+                shared.traffic.routes.doubt(&member);
             }
             if self.waiting.is_empty() && now.duration_since(self.busy) >= IDLE {
                 // Messages that are already in the channel are still sent.

@@ -1,0 +1,68 @@
+//! Finds out whether packets of the greatest size reach a member and come back.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::host::runtime::timeout;
+use crate::host::{fill_random, random};
+use crate::messaging::{CodecMessage, Messaging, OnlyPostcard, notes};
+use crate::streams::routes::Route;
+
+/// With a fifth of all packets lost, they all fail in one of 500 tests.
+const TRIES: u32 = 6;
+const PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Echo {
+    ticket: u64,
+    is_response: bool,
+    padding: Vec<u8>,
+}
+
+impl CodecMessage for Echo {
+    const NAME: &'static str = "mingle/notes/link";
+    type Codec = OnlyPostcard;
+}
+
+impl Echo {
+    /// The most bytes besides the padding.
+    const OVERHEAD: usize = 14;
+
+    fn send(messaging: &Messaging, to: &str, ticket: u64, is_response: bool, most: usize) {
+        let room = notes::room::<Self>(messaging).saturating_sub(Self::OVERHEAD);
+        let mut padding = vec![0; room.min(most)];
+        // Compression would shorten anything else.
+        fill_random(&mut padding);
+        notes::send_directly(messaging, to, &Self { ticket, is_response, padding });
+    }
+}
+
+/// Returns `true` if the member sends a packet back.
+pub(super) async fn pass(messaging: &Messaging, member: &str) -> bool {
+    let (shared, ticket) = (&messaging.shared, random());
+    let began = shared.clock.now();
+    for tries in 0..TRIES {
+        // The trial of connections may have measured the distance meanwhile.
+        let Some(known) = shared.published.live_member(member) else { return false };
+        Echo::send(messaging, member, ticket, false, usize::MAX);
+        let is_back = |route: Option<&Route>| route.is_some_and(|route| route.echo == ticket);
+        let pause = PAUSE + known.round_trips.allowance() / (2 * TRIES);
+        if timeout(pause, shared.traffic.routes.until(member, is_back)).await.is_ok() {
+            if tries == 0 {
+                known.round_trips.add(shared.clock.now().since(began));
+            }
+            return true;
+        }
+    }
+    false
+}
+
+pub(crate) fn on_note(messaging: &Messaging, from: &str, message: &[u8]) {
+    let Ok(Echo { ticket, is_response, padding }) = postcard::from_bytes(message) else { return };
+    if is_response {
+        messaging.shared.traffic.routes.change(from, |route| route.echo = ticket);
+    } else {
+        Echo::send(messaging, from, ticket, true, padding.len());
+    }
+}

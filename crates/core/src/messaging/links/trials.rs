@@ -1,0 +1,160 @@
+//! Finds out whether connections reach a member directly, through a relay, or not at all.
+
+use std::future::{pending, poll_fn};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_wire::State;
+use mingle_wire::messaging::Opening;
+use tokio::time::Instant;
+
+use crate::history::member::Member;
+use crate::host::random;
+use crate::host::runtime::{JoinSet, timeout};
+use crate::messaging::NotSent;
+use crate::messaging::record_streams::dialing;
+use crate::messaging::record_streams::records::Records;
+use crate::shared::Shared;
+use crate::streams::routes::{Connections, DIALECT, PATIENCE};
+use crate::sync::Flag;
+
+/// The time limit of a trial on a LAN.
+const LIMIT: Duration = Duration::from_secs(1);
+/// The bytes of a trial. They fill a segment, so that a small MTU makes it fail.
+const LENGTH: usize = 2000;
+/// The number of relays in the first search. It doubles while searches fail.
+const FIRST_RELAYS: usize = 3;
+const MAX_RELAYS: usize = 12;
+/// The direct trials in a row that must pass before a working relay is given up. A link that flaps, or
+/// loses most of its traffic, passes some.
+const RECOVERY: u32 = 4;
+
+/// The state that lasts from one search to the next.
+#[derive(Default)]
+pub(super) struct Search {
+    /// The numbers of direct trials in a row that have passed, and of searches in a row that have failed.
+    passed: u32,
+    failed: u32,
+}
+
+impl Search {
+    pub(super) const fn is_recovering(&self) -> bool {
+        self.passed > 0
+    }
+
+    /// Returns the way for new connections. The present one is kept while it works.
+    pub(super) async fn run(
+        &mut self,
+        shared: &Arc<Shared>,
+        member: &Arc<Member>,
+        present: Connections,
+    ) -> Connections {
+        let (passed, trips) = (std::mem::take(&mut self.passed), &member.round_trips);
+        if let Connections::Relayed(relay) = &present {
+            let prompt = 2 * PATIENCE + trips.measured_allowance() / 2;
+            let (direct, relayed) = tokio::join!(
+                timeout(prompt, trial(shared, member, None)),
+                timeout(LIMIT + trips.allowance(), trial(shared, member, Some(relay))),
+            );
+            match (direct == Ok(true), relayed == Ok(true)) {
+                (true, true) if passed + 1 < RECOVERY => {
+                    self.passed = passed + 1;
+                    return present;
+                }
+                (true, _) => return Connections::Direct,
+                (false, true) => return present,
+                (false, false) => {}
+            }
+        }
+        let found = race(shared, member, self.relays(shared, member, present.relay())).await;
+        self.failed = if found == Connections::Blocked { self.failed.saturating_add(1) } else { 0 };
+        found
+    }
+
+    /// Chooses the relays to try. `failed` is one that has just stopped working.
+    fn relays(&self, shared: &Shared, to: &Member, failed: Option<&Arc<str>>) -> Vec<Arc<str>> {
+        if !shared.traffic.relaying.is_on {
+            return Vec::new();
+        }
+        let mut members = shared.published.live_others();
+        members.retain(|it| it.name() != to.name() && it.versions().dialect() >= Some(DIALECT));
+        members.sort_by_cached_key(|it| {
+            let is_doubtful = it.state != State::Alive
+                || it.is_leaving()
+                || failed.is_some_and(|failed| **failed == *it.name())
+                || shared.traffic.routes.connections(it.name()) != Connections::Direct;
+            // A near relay adds the least delay. Later searches need other ones.
+            let is_far = self.failed == 0 && it.round_trips.measured() != Some(Duration::ZERO);
+            (is_doubtful, is_far, random())
+        });
+        let count = MAX_RELAYS.min(FIRST_RELAYS << self.failed.min(8));
+        members.iter().take(count).map(|it| it.name().into()).collect()
+    }
+}
+
+/// Tries the direct link and the relays. The direct link starts earlier and may finish later, because
+/// a member that is only slow responds on all ways at about the same time.
+async fn race(shared: &Arc<Shared>, member: &Arc<Member>, relays: Vec<Arc<str>>) -> Connections {
+    let (failed, trips) = (Flag::new(), &member.round_trips);
+    let direct = async {
+        if !trial(shared, member, None).await {
+            failed.settle(true);
+            pending::<()>().await;
+        }
+    };
+    let others = async {
+        let _ = timeout(PATIENCE + trips.measured_handshakes(), failed.wait()).await;
+        let (began, limit) = (Instant::now(), LIMIT + trips.allowance());
+        let relay = timeout(limit, first_to_pass(shared, member, relays)).await.ok().flatten();
+        let rest = match relay {
+            Some(_) => began.elapsed().max(PATIENCE) + trips.measured_allowance() / 2,
+            None => limit.saturating_sub(began.elapsed()),
+        };
+        let _ = timeout(rest, failed.wait()).await;
+        relay.map_or(Connections::Blocked, Connections::Relayed)
+    };
+    tokio::select! {
+        biased;
+        () = direct => Connections::Direct,
+        found = others => found,
+    }
+}
+
+async fn first_to_pass(
+    shared: &Arc<Shared>,
+    member: &Arc<Member>,
+    relays: Vec<Arc<str>>,
+) -> Option<Arc<str>> {
+    let mut trials = JoinSet::from_iter(relays.into_iter().map(|relay| {
+        let (shared, member) = (Arc::clone(shared), Arc::clone(member));
+        async move { trial(&shared, &member, Some(&relay)).await.then_some(relay) }
+    }));
+    loop {
+        if let Ok(Some(relay)) = trials.join_next().await? {
+            return Some(relay);
+        }
+    }
+}
+
+/// Returns `true` if a new stream carries a long record to the member and back.
+async fn trial(shared: &Arc<Shared>, member: &Member, relay: Option<&Arc<str>>) -> bool {
+    let opening = dialing::open_via(shared, member, Opening::Test, relay.cloned(), &|| true);
+    let mut records = match Box::pin(opening).await {
+        Ok(Ok(records)) => records,
+        // The link works, although the member has too many streams.
+        other => return matches!(other, Ok(Err(NotSent::Busy))),
+    };
+    records.send(&[0; LENGTH]).await.is_ok() && receive(&mut records).await.is_some()
+}
+
+/// Responds to the trial of a member.
+pub(crate) async fn respond(mut records: Records) -> Option<()> {
+    let record = receive(&mut records).await?;
+    records.send(&record).await.ok()?;
+    poll_fn(|context| records.poll_shutdown(context)).await.ok()
+}
+
+async fn receive(records: &mut Records) -> Option<Vec<u8>> {
+    let mut record = Vec::new();
+    poll_fn(|context| records.poll_record(context, &mut record)).await.ok()?.then_some(record)
+}
