@@ -44,8 +44,8 @@ pub enum Error {
     },
     /// The council is too slow: it is not known to have lost quorum, but has not decided in time.
     #[error(
-        "the council is too slow to respond, and did not commit the request in time; check the \
-         voters' disks, and the network latency to and between the voters"
+        "no leader of the council has committed the request in time; check that this member can \
+         connect to all voters, and check their disks and the network between them"
     )]
     TimedOut,
     /// Clusters with separate councils have merged.

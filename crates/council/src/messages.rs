@@ -30,6 +30,8 @@ pub(crate) enum Request {
     Clock,
     /// Asks a voter whether its disk is slow. Since dialect 5.
     Disk,
+    /// Asks a voter to test its link to another voter, which the sender can't reach. Since dialect 5.
+    Doubt(String),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,6 +102,8 @@ pub(crate) enum Response {
     /// The time that a write takes, if that is too long.
     Disk(Option<Duration>),
     Backlog(Option<u64>),
+    /// Replaces `Hello` if the voter can't connect to the member that asks. Since dialect 5.
+    Blocked(Condition),
 }
 
 impl CodecRequest for Request {
@@ -123,6 +127,9 @@ pub(crate) struct Condition {
     /// `true` if it leads, or has just received something from a leader.
     pub(crate) has_leader: bool,
     pub(crate) last_entry: Option<LogId<u64>>,
+    /// `true` if it has arrived in [`Response::Blocked`].
+    #[serde(skip)]
+    pub(crate) is_blocked: bool,
 }
 
 /// The part of a voter's file that never changes.

@@ -131,6 +131,10 @@ impl Server {
             (Request::Clock, _) => Response::Time(clock::local()),
             (Request::Disk, Ok(voter)) => Response::Disk(voter.check_disk().await),
             (Request::Disk, Err(_)) => Response::Disk(None),
+            (Request::Doubt(member), voter) => {
+                voter.iter().for_each(|_| node.cluster.doubt_link(&member));
+                Response::Done
+            }
             (Request::Inspect, _) => founding::inspect(&node, &self.seat).await.into(),
             (Request::Reserve(council), _) => self.reservation.take(&node, council).await.into(),
             (Request::Enlist(header), _) => self.enlist(&node, *header).await.into(),
@@ -155,9 +159,10 @@ impl Server {
     }
 }
 
-/// Replaces an error that an older member could not decode.
+/// Adapts a response to its receiver. An older member could not decode some errors.
 fn readable_for(node: &Node, member: &str, response: Response) -> Response {
     match response {
+        Response::Hello(Ok(condition)) if node.is_blocked(member) => Response::Blocked(condition),
         Response::Failed(error @ Error::ClocksDisagree { .. }) if node.lacks(member, 3) => {
             Response::Failed(Problem::Unreachable(error.to_string()).of(node.cluster.name()))
         }

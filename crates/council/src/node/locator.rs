@@ -9,6 +9,7 @@ use mingle::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::messages::Request;
 use crate::node::{HELLO, Node};
 use crate::roster::{Roster, names};
 
@@ -17,6 +18,8 @@ pub(crate) const ROUND: Duration = Duration::from_millis(40);
 
 /// The time for which a missing majority is reported, unless a leader answers before.
 const REMEMBERED: Duration = Duration::from_secs(60);
+
+const COMPLAINT_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Locator {
@@ -64,6 +67,7 @@ impl Locator {
 
     pub(crate) async fn run(&self, node: &Arc<Node>) {
         let (mut greetings, mut asked, mut due) = (JoinSet::new(), BTreeMap::new(), Instant::now());
+        let (mut complaints, mut next_complaint) = (JoinSet::new(), Instant::now());
         loop {
             let wanted = async move {
                 sleep_until(due).await;
@@ -75,6 +79,10 @@ impl Locator {
                     let voters = node.rosters.current().map(|it| it.voters).unwrap_or_default();
                     lock(&self.answered).retain(|name, _| voters.values().any(|it| it == name));
                     lock(&self.unable).retain(|name, _| voters.values().any(|it| it == name));
+                    if self.leader.borrow().is_none() && due >= next_complaint {
+                        next_complaint = due + COMPLAINT_PAUSE;
+                        complaints = complain(node, &names(&voters));
+                    }
                     for (id, name) in voters {
                         asked.entry(name.clone()).or_insert_with(|| {
                             greetings.spawn(Arc::clone(node).hello(id, name));
@@ -82,6 +90,7 @@ impl Locator {
                         });
                     }
                 }
+                Some(_) = complaints.join_next() => {}
                 Some(Ok((name, condition))) = greetings.join_next() => {
                     let is_prompt = asked.remove(&name).is_some_and(|at| at.elapsed() < HELLO);
                     if is_prompt && condition.is_err() {
@@ -96,4 +105,18 @@ impl Locator {
             }
         }
     }
+}
+
+/// Names the voters that this node can't connect to, one of which may lead. The others would not notice
+/// a firewall that spares their open connections.
+fn complain(node: &Arc<Node>, voters: &[String]) -> JoinSet<()> {
+    let (blocked, others): (Vec<_>, Vec<_>) = voters.iter().partition(|it| node.is_blocked(it));
+    let mut requests = JoinSet::new();
+    for to in others.into_iter().filter(|voter| !node.lacks(voter, 5)) {
+        for &voter in &blocked {
+            let (node, to, request) = (Arc::clone(node), to.clone(), Request::Doubt(voter.clone()));
+            requests.spawn(async move { drop(node.request(&to, request, HELLO).await) });
+        }
+    }
+    requests
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle::host::runtime::{JoinSet, sleep, timeout};
+use mingle::monitoring::Connections;
 use mingle::{Cluster, Target};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -162,10 +163,19 @@ impl Node {
         self.cluster.member(member).is_some_and(|it| it.versions().dialect() < Some(dialect))
     }
 
+    /// Returns `true` if this node can't connect to a live member, even through a relay.
+    pub(crate) fn is_blocked(&self, member: &str) -> bool {
+        let links = self.cluster.broken_links();
+        links.iter().any(|it| *it.member == *member && it.connections == Connections::Blocked)
+    }
+
     /// Asks the voter with this id and name for its condition.
     pub(crate) async fn hello(self: Arc<Self>, id: u64, name: String) -> Greeting {
         let condition = match self.request(&name, Request::Hello, HELLO).await {
             Ok(Response::Hello(Ok(condition))) if condition.id == id => Ok(condition),
+            Ok(Response::Blocked(condition)) if condition.id == id => {
+                Ok(Condition { is_blocked: true, ..condition })
+            }
             Ok(Response::Hello(Err(problem))) | Err(problem) => Err(problem),
             Ok(_) => Err(Problem::LostDisk),
         };

@@ -4,30 +4,60 @@
 //! working leader. This file only decides when to try; openraft counts the votes.
 
 use std::collections::BTreeSet;
+use std::iter::from_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mingle::host::random;
 use mingle::host::runtime::{sleep, timeout};
-use tracing::info;
+use mingle::sync::lock;
+use openraft::{BasicNode, Membership};
+use tokio::time::Instant;
+use tracing::{info, warn};
 
 use super::{LOYALTY, Voter, voters_of};
 use crate::node::Node;
 
 /// The pause between two greetings of the other voters.
 const GREETING: Duration = Duration::from_secs(1);
+/// The time that the others get to elect a successor on a LAN.
+const HANDOVER: Duration = Duration::from_secs(2);
+/// The pause before another handover. The others may be unable to reach each other too.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(10);
 
 impl Voter {
     /// Greets the other voters, so that an election finds their sessions open and their round trips measured.
-    pub(super) async fn measure_round_trips(&self, node: &Arc<Node>) {
+    pub(super) async fn greet_voters(&self, node: &Arc<Node>) {
         let mut changes = self.raft.server_metrics();
         loop {
             let voters = voters_of(changes.borrow_and_update().membership_config.membership());
-            let _greetings = node.hello_all(voters);
+            let mut greetings = node.hello_all(voters);
             if let Ok(Err(_stopped)) = timeout(GREETING, changes.changed()).await {
                 return;
             }
+            let conditions = from_fn(|| greetings.try_join_next()).flatten().flat_map(|it| it.1);
+            let blocked = conditions.filter(|it| it.is_blocked).map(|it| it.id).collect();
+            if self.leads() && is_quorum(&self.membership(), &blocked) {
+                self.hand_over();
+            }
         }
+    }
+
+    /// Falls silent, so that the others elect a leader which clients can reach. Its own connections would
+    /// keep this one in office for ever.
+    fn hand_over(&self) {
+        let mut end = lock(&self.handover);
+        if end.is_none_or(|end| end.elapsed() >= HANDOVER_PAUSE) {
+            warn!(
+                "a quorum of voters can't connect to this leader of the council, so it hands over; \
+                 check its firewall"
+            );
+            *end = Some(Instant::now() + HANDOVER + 10 * self.farthest());
+        }
+    }
+
+    pub(super) fn hands_over(&self) -> bool {
+        lock(&self.handover).is_some_and(|end| Instant::now() < end)
     }
 
     pub(super) async fn keep_a_leader(&self, node: &Arc<Node>) {
@@ -41,7 +71,7 @@ impl Voter {
                 (true, false) => info!("this voter no longer leads a quorum of the council"),
                 (false, false) | (true, true) => {}
             }
-            if self.stall().is_some() {
+            if self.stall().is_some() || self.hands_over() {
                 continue;
             }
             let is_leader = self.raft.metrics().borrow().state.is_leader();
@@ -87,8 +117,7 @@ impl Voter {
             while let Some(Ok((_, condition))) = greetings.join_next().await {
                 let condition = condition.ok().filter(|it| !it.has_leader);
                 willing.extend(condition.filter(|it| it.last_entry <= last_entry).map(|it| it.id));
-                let is_majority = |ids: &BTreeSet<u64>| 2 * (ids & &willing).len() > ids.len();
-                if membership.get_joint_config().iter().all(is_majority) {
+                if is_quorum(&membership, &willing) {
                     return true;
                 }
             }
@@ -96,4 +125,8 @@ impl Voter {
         };
         timeout(Duration::from_millis(LOYALTY) + 2 * self.farthest(), poll).await.unwrap_or(false)
     }
+}
+
+fn is_quorum(membership: &Membership<u64, BasicNode>, voters: &BTreeSet<u64>) -> bool {
+    membership.get_joint_config().iter().all(|ids| 2 * (ids & voters).len() > ids.len())
 }

@@ -58,6 +58,8 @@ pub(crate) struct Voter {
     receipts: Receipts,
     /// The time of the last message from a leader, or of the last vote for a candidate.
     led: Mutex<Instant>,
+    /// The end of the last pause in which this leader lets the others elect a successor.
+    handover: Mutex<Option<Instant>>,
     /// Locked from a candidate's request until `led` shows the result.
     ballot: tokio::sync::Mutex<()>,
     proposals: mpsc::Sender<Proposal>,
@@ -113,6 +115,7 @@ impl Voter {
             disk,
             receipts,
             led,
+            handover: Mutex::default(),
             ballot,
             proposals,
             changing,
@@ -128,7 +131,7 @@ impl Voter {
                 own.test_the_disk(),
                 own.expire_leases(),
                 own.keep_a_leader(&node),
-                own.measure_round_trips(&node),
+                own.greet_voters(&node),
                 own.keep_the_roster(&node),
             );
         }));
@@ -195,7 +198,7 @@ impl Voter {
     pub(crate) fn leads(&self) -> bool {
         let is_leader = self.raft.metrics().borrow().state.is_leader();
         // An ack counts from when its request was sent, and the next one may need a retransmission.
-        is_leader && self.has_quorum_ack(ISOLATION, 4)
+        is_leader && !self.hands_over() && self.has_quorum_ack(ISOLATION, 4)
             // The metrics are not updated while the disk hangs.
             && self.log.blocked_for() < Duration::from_millis(ISOLATION)
     }
@@ -239,7 +242,7 @@ impl Voter {
     pub(crate) fn condition(&self) -> Condition {
         let (id, leads, last_entry) = (self.header.id, self.leads(), self.log.last());
         let has_leader = leads || self.was_led(LOYALTY, 2);
-        Condition { id, leads, has_leader, last_entry }
+        Condition { id, leads, has_leader, last_entry, is_blocked: false }
     }
 
     /// Returns the members of the last such entry in the log, which may not be committed yet.
