@@ -233,12 +233,16 @@ impl Services {
 
     /// Returns the instances that should get this node's traffic, among those that a condition selects.
     /// They are the [healthy](Instances::healthy) ones, unless [`Services::prefer_zone`] narrows them.
+    ///
+    /// Instances are left out while neither packets nor connections [reach their
+    /// member](Cluster::broken_links) directly, unless fewer than half would remain.
     pub fn preferred<'a>(
         &self,
         instances: &'a Instances,
         selects: impl Fn(&Instance) -> bool,
     ) -> Vec<&'a Instance> {
         let mut healthy = instances.healthy_among(&selects).collect();
+        self.shared.prefer_reachable(&mut healthy);
         let preference = self.shared.lock().preference;
         if let Some(percent) = preference
             && let Some(own) = mingle::placement::zone(&self.shared.cluster.local().tags())
@@ -278,7 +282,10 @@ impl Services {
     /// Returns the healthy instance whose member has the shortest round trip from this node.
     #[must_use]
     pub fn nearest(&self, name: &str) -> Option<Instance> {
-        self.instances(name).healthy().min_by_key(|instance| self.distance(instance)).cloned()
+        let instances = self.instances(name);
+        let mut healthy = instances.healthy().collect();
+        self.shared.prefer_reachable(&mut healthy);
+        healthy.into_iter().min_by_key(|instance| self.distance(instance)).cloned()
     }
 
     /// Returns the round trip to the member of an instance: zero for this node, and [`Duration::MAX`]

@@ -1,6 +1,6 @@
 //! The state that handles and the task share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
@@ -11,7 +11,7 @@ use mingle::shutdown::Participant;
 use mingle::sync::lock;
 use mingle::tags::HiddenTag;
 use mingle::{Cluster, Member, State as Belief};
-use mingle_catalogue::{Catalogue, Instances, Presence, Service, Status};
+use mingle_catalogue::{Catalogue, Instance, Instances, Presence, Service, Status};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -27,6 +27,8 @@ pub(crate) struct Shared {
     pub(crate) turns: watch::Sender<()>,
     /// `true` while no member responds to the node.
     pub(crate) isolation: watch::Receiver<bool>,
+    /// The members that neither packets nor connections reach directly.
+    unreachable: watch::Receiver<BTreeSet<Arc<str>>>,
     state: Mutex<State>,
 }
 
@@ -74,6 +76,7 @@ impl Shared {
             wake: Notify::new(),
             turns: watch::Sender::new(()),
             isolation: cluster.isolation(),
+            unreachable: cluster.unreachable(),
             state: Mutex::new(state),
         }
     }
@@ -82,6 +85,18 @@ impl Shared {
         let state = lock(&self.state);
         let version = state.catalogue.version();
         Guard(state, version)
+    }
+
+    /// Removes the instances of unreachable members, if at least half remain. A broken link of this node
+    /// only suggests that a service is unreachable too.
+    pub(crate) fn prefer_reachable(&self, instances: &mut Vec<&Instance>) {
+        let unreachable = self.unreachable.borrow();
+        let is_reachable = |instance: &&Instance| !unreachable.contains(&instance.member);
+        if !unreachable.is_empty()
+            && 2 * instances.iter().copied().filter(is_reachable).count() >= instances.len()
+        {
+            instances.retain(is_reachable);
+        }
     }
 
     pub(crate) fn now(&self) -> Duration {

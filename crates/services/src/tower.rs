@@ -38,7 +38,7 @@ pub use tower::discover::Change;
 
 use crate::{Instance, Instances, Services, Watch};
 
-/// A change of this node's own zone or preference does not wake a watch, so it is checked this often.
+/// A change of this node's own zone, preference or links does not wake a watch, so it is checked this often.
 const ZONE_CHECK: Duration = Duration::from_secs(1);
 
 impl Services {
