@@ -190,6 +190,23 @@ pub struct AgentArgs {
         hide_short_help = true
     )]
     pub(crate) compress: bool,
+    /// Route connections through a third member when a direct link is broken
+    ///
+    /// With false, the agent uses no relay, acts as no relay, and accepts no relayed connection.
+    /// With --tls-names, relaying is always off.
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_value_t = true,
+        default_missing_value = "true",
+        action = ArgAction::Set,
+        env = "MINGLE_RELAY",
+        help_heading = heading::GOSSIP,
+        hide_short_help = true
+    )]
+    pub(crate) relay: bool,
     /// Encrypt gossip with this base64 key
     ///
     /// The key is 16, 24 or 32 bytes long; `mingle keygen` generates one. All members need the same

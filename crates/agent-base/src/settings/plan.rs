@@ -59,6 +59,7 @@ pub struct Plan {
     pub transport: Transport,
     pub resolver: Resolver,
     pub(crate) compress: bool,
+    relay: bool,
     pub recording: Option<Recording>,
     /// The folder of the agent's state.
     pub state: Option<PathBuf>,
@@ -164,6 +165,7 @@ impl Plan {
             profile: args.profile,
             timing: args.timing,
             compress: args.compress,
+            relay: args.relay,
             recording: args
                 .record
                 .clone()
@@ -204,6 +206,7 @@ impl Plan {
             .resolver(self.resolver.clone())
             .seeds(self.join.iter().chain(&self.retry_join))
             .serf_snapshot(self.snapshot.clone())
+            .relays(self.relay)
             .compress(self.compress);
         let builder = if self.host_tags { builder.host_tags() } else { builder };
         let builder = match &self.advertised {

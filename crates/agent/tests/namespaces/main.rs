@@ -8,6 +8,7 @@
 
 mod doctor;
 mod files;
+mod links;
 mod slow_link;
 mod sockets;
 mod srv;

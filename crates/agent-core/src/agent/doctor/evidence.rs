@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mingle::Member;
 
+use super::council::without_leader;
 use crate::agent::findings::{self, Kind, LastTest};
 use crate::api::findings::Finding;
 
@@ -91,14 +92,6 @@ fn members_with(findings: &[Finding], kind: Kind) -> BTreeSet<String> {
 
 fn overlap(one: &Finding, other: &Finding) -> bool {
     one.kind == other.kind && one.members.iter().any(|name| other.members.contains(name))
-}
-
-fn without_leader(member: &str) -> Finding {
-    Kind::VoterMissing.on(
-        [member],
-        "The council works for other members, but the agent cannot reach a quorum of voters.",
-        "Run \"mingle council status\", and check the network to the voters.",
-    )
 }
 
 fn unreached(member: &Member) -> Finding {

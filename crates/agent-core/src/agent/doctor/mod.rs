@@ -1,6 +1,7 @@
 //! Asks all members for their findings, and adds those that only a comparison shows.
 
 mod compare;
+mod council;
 mod diagnostics;
 mod evidence;
 mod failure;
@@ -16,7 +17,6 @@ use std::time::Instant;
 use futures_util::{FutureExt as _, StreamExt as _};
 use mingle::join::Census;
 use mingle::{Answer, Target};
-use mingle_council::{Problem, Status, VoterStatus};
 
 pub use self::diagnostics::of as diagnostics;
 use self::evidence::Evidence;
@@ -26,7 +26,7 @@ use self::questions::Examine;
 pub(crate) use self::questions::Questions;
 use self::report::{Received, Reports};
 use super::Agent;
-use super::findings::{self, Kind, names_with};
+use super::findings::{Kind, names_with};
 use crate::api::MissingMember;
 use crate::api::findings::{DoctorView, Finding};
 
@@ -49,7 +49,8 @@ pub async fn examine(agent: &Agent) -> DoctorView {
     // An agent that has not joined has a finding for that.
     let census = Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster));
     // One after the other, they could exceed the time limit of an HTTP request on a distant agent.
-    let ((reports, failures), of_council) = tokio::join!(ask(agent, &census), council(agent));
+    let ((reports, failures), voters) = tokio::join!(ask(agent, &census), council::ask(agent));
+    let of_council = voters.and_then(|voters| voters.judge(cluster.name(), &reports));
     // Reports have limits, and the own one is missing if the agent rests.
     let mut own = agent.findings(&cluster.stats().await).await;
     let reported = reports.get(cluster.name()).into_iter().flat_map(|it| &it.report.findings);
@@ -120,32 +121,4 @@ fn unanswered(failures: &BTreeMap<String, Failure>) -> Vec<Finding> {
         "Upgrade mingle. Until then, check \"mingle info\" for warnings.",
     );
     silent.into_iter().chain(old).collect()
-}
-
-/// Asks the voters, because one that is alive may still not vote.
-async fn council(Agent { cluster, council, .. }: &Agent) -> Option<Finding> {
-    let is_only_unreachable = |VoterStatus { name, problem, .. }: &VoterStatus| {
-        matches!(problem, Some(Problem::Unreachable(_)))
-            && cluster.member(name).is_some_and(|member| member.state.is_live())
-    };
-    let judge = async || {
-        let (Status { voters, leader, .. }, _) = council.status_in_pages().await.ok()?;
-        if leader.is_none()
-            && voters.iter().filter(|it| is_only_unreachable(it)).count() > voters.len() / 2
-        {
-            return Some(Kind::CouncilWithoutMajority.on(
-                [cluster.name()],
-                "The agent cannot reach a quorum of voters although they are alive, so its lock requests fail.",
-                "Check the network to the voters. Running \"mingle doctor\" on a voter may show more.",
-            ));
-        }
-        let missing = voters.iter().filter(|voter| voter.problem.is_some());
-        let missing: Vec<_> = missing.map(|voter| voter.name.clone()).collect();
-        let voters: Vec<_> = voters.into_iter().map(|voter| voter.name).collect();
-        findings::of_voters(&voters, &missing, leader.is_some())
-    };
-    judge().await?;
-    // An election or a busy voter needs a moment.
-    tokio::time::sleep(Distance::to(cluster, council.local().voters).election()).await;
-    judge().await
 }

@@ -40,6 +40,7 @@ kinds! {
         TcpBlocked = "tcp_blocked",
         SmallMtu = "small_mtu",
         MemberUnreachable = "member_unreachable",
+        LinkRelayed = "link_relayed",
         UdpBlocked = "udp_blocked",
         PathCongested = "path_congested",
         DiskSlow = "disk_slow",

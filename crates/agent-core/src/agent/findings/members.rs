@@ -123,7 +123,6 @@ pub(super) fn missing(agent: &Agent, stats: &Stats, census: &Census) -> Vec<Find
     if findings.is_empty() {
         findings.extend(missing_seed(&agent.cluster, stats));
     }
-    findings.extend(degraded(agent.cluster.name(), census));
     findings.extend(unresolved_seed(&agent.cluster));
     findings
 }
@@ -187,16 +186,6 @@ fn dead(census: &Census) -> impl Iterator<Item = Finding> {
         )
     });
     dead.into_iter().chain(expiring).chain(resting)
-}
-
-/// Finds members that answer probes only on streams or through helpers.
-fn degraded(own: &str, census: &Census) -> Option<Finding> {
-    let degraded = census.live.iter().filter(|member| member.degraded().is_some());
-    let degraded: Vec<_> = degraded.map(|member| member.name()).collect();
-    let cause = format!("UDP packets between {} and {} are lost.", names([own]), names(&degraded));
-    let fix = "Allow UDP on the gossip port in both directions.";
-    (!degraded.is_empty())
-        .then(|| Kind::UdpBlocked.about(degraded.iter().chain([&own]), cause, fix))
 }
 
 /// Returns a further sentence with the reason why the last attempt to join failed.

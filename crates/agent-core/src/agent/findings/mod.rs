@@ -8,6 +8,7 @@ mod files;
 mod kind;
 mod last_test;
 mod limits;
+mod links;
 mod machine;
 mod members;
 mod restart;
@@ -44,6 +45,12 @@ impl Agent {
         findings.extend(self.last_test.findings());
         let census = Census::local(&self.cluster);
         findings.extend(members::missing(self, stats, &census));
+        let mut links = links::findings(&self.cluster, &census);
+        // The last test has named the same fault more precisely.
+        links.retain(|link| {
+            !findings.iter().any(|it| (&it.kind, &it.members) == (&link.kind, &link.members))
+        });
+        findings.extend(links);
         findings.extend(limits::findings(self, stats, &census));
         findings.extend(council::of_all(&self.cluster, &self.council));
         findings.extend(data::services(self));

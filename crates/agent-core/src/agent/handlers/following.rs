@@ -23,14 +23,18 @@ pub(super) async fn run(runner: Arc<Runner>, subject: Subject, generation: watch
             let changes = stream::unfold(catalogue.services.watch(name), |mut watch| async {
                 Some((watch.next().await?, watch))
             });
-            // The agent's own zone decides which instances it prefers.
+            // The agent's own zone and links decide which instances it prefers.
             let own_changes = cluster.events().filter(|event| {
                 ready(match &event.kind {
                     EventKind::Member(change) => change.member.name() == cluster.name(),
                     kind => matches!(kind, EventKind::Snapshot(_)),
                 })
             });
-            let changes = stream::select(changes.map(drop), own_changes.map(drop));
+            let links = stream::unfold(cluster.unreachable(), |mut members| async {
+                Some((members.changed().await.ok()?, members))
+            });
+            let own_changes = stream::select(own_changes.map(drop), links);
+            let changes = stream::select(changes.map(drop), own_changes);
             let read = || async {
                 loop {
                     if let Ok(services) = catalogue.read().await {
