@@ -22,6 +22,8 @@ use crate::promises::{DETOUR, Deadline, Promise};
 pub(crate) const COUNCIL: &str = "the council";
 /// It is a victim while any voter is one, which may cause an election.
 pub(crate) const A_VOTER: &str = "a voter";
+/// It is a victim while a link is broken, which lengthens deadlines but excuses no failure.
+pub(crate) const A_LINK: &str = "a link";
 
 /// The state that all clusters of a world share.
 pub(crate) struct Conditions {

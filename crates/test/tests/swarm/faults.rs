@@ -34,7 +34,22 @@ pub(crate) enum Fault {
     /// Finds operations that report success too early.
     PowerCutAfterSuccess,
     PartitionAfterSuccess,
+    /// A link between two hosts half works, in one of the ways of [`LINK_FAULTS`].
+    Link,
+    FlappingLink,
+    /// A host accepts no new connections.
+    StatefulFirewall,
 }
+
+pub(crate) const LINK_FAULTS: [Cut; 7] = [
+    Cut::Partition,
+    Cut::OneWay,
+    Cut::Packets,
+    Cut::Streams,
+    Cut::Connections,
+    Cut::LongPackets,
+    Cut::HeavyLoss,
+];
 
 impl Fault {
     pub(crate) const ALL: [Self; 18] = [
@@ -57,6 +72,8 @@ impl Fault {
         Self::PowerCutAfterSuccess,
         Self::PartitionAfterSuccess,
     ];
+
+    pub(crate) const OF_LINKS: [Self; 3] = [Self::Link, Self::FlappingLink, Self::StatefulFirewall];
 }
 
 /// The longest wait for the event that triggers a fault.
@@ -86,6 +103,9 @@ async fn cause(site: &Site, fault: Fault, length: Duration) {
         Fault::Partition => split(site, &slot, Cut::Partition, length).await,
         Fault::OneWay => split(site, &slot, Cut::OneWay, length).await,
         Fault::Firewall => split(site, &slot, Cut::Packets, length).await,
+        Fault::Link | Fault::FlappingLink | Fault::StatefulFirewall => {
+            break_links(site, &slot, fault, length).await;
+        }
         Fault::Loss => {
             world.set_loss(f64::from(u8::try_from(world.random(1..=40)).unwrap()) / 100.0);
             sleep(length).await;
@@ -196,6 +216,24 @@ async fn split(site: &Site, victim: &Slot, how: Cut, length: Duration) {
         how,
     );
     sleep(length).await;
+}
+
+async fn break_links(site: &Site, victim: &Slot, fault: Fault, length: Duration) {
+    let (slots, end) = (site.slots(), site.now() + length);
+    if fault == Fault::StatefulFirewall {
+        let all = slots.iter().map(|slot| &slot.host);
+        let _outage = site.world.outage(all, [&victim.host], Cut::Connections);
+        return sleep(length).await;
+    }
+    let (other, how) = (site.pick(&slots).unwrap(), site.pick(&LINK_FAULTS).unwrap());
+    let [from, to] = if site.chance(50) { [victim, &other] } else { [&other, victim] };
+    let spell = || if fault == Fault::Link { length } else { site.spread_time(100, 3200) };
+    while site.now() < end {
+        let outage = site.world.outage([&from.host], [&to.host], how);
+        sleep(spell().min(end - site.now())).await;
+        drop(outage);
+        sleep(spell().min(end.saturating_sub(site.now()))).await;
+    }
 }
 
 async fn isolate(site: &Site, victim: &Slot, length: Duration) {

@@ -84,11 +84,16 @@ fn check_full_round() {
     for churn in Churn::ALL {
         assert!(plans.iter().any(|plan| plan.churn == churn), "no plan has {churn:?}");
     }
-    for fault in faults::Fault::ALL {
+    for fault in faults::Fault::ALL.into_iter().chain(faults::Fault::OF_LINKS) {
         assert!(plans.iter().any(|plan| plan.faults.contains(&fault)), "no plan has {fault:?}");
     }
-    let special =
-        [Disruption::VoterChange, Disruption::Download, Disruption::Accident, Disruption::Leak];
+    let special = [
+        Disruption::VoterChange,
+        Disruption::Download,
+        Disruption::Accident,
+        Disruption::Leak,
+        Disruption::BrokenLink,
+    ];
     for kind in Disruption::GENERAL.iter().chain(&special) {
         assert!(plans.iter().any(|plan| plan.disruptions.contains(kind)), "no plan has {kind:?}");
     }

@@ -85,6 +85,12 @@ impl Plan {
             features,
         };
         plan.disruptions = draw_disruptions(random, seed, &plan);
+        if !plan.faults.is_empty() {
+            plan.faults.extend(Fault::OF_LINKS.into_iter().filter(|_| random.bool()));
+        }
+        if plan.hosts <= 16 && random.bool() {
+            plan.disruptions.push(Disruption::BrokenLink);
+        }
         plan
     }
 

@@ -49,6 +49,8 @@ promises! {
     // Keys
     RotationLocksNobodyOut RotationNamesMissingMember RotationSkipsExpiredMember
     CompromisedKeyIsRemoved
+    // Partial partitions
+    BrokenLinkIsBypassed
     // Shutdown and recovery
     ShutdownIsComplete ShutdownHandsOverLargeWrite ShutdownOutlastsFailedMember
     ReturningMemberCatchesUp

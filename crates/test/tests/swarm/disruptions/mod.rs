@@ -4,6 +4,7 @@ pub(crate) mod accidents;
 mod downloads;
 mod failures;
 mod leaks;
+mod links;
 mod voters;
 
 use std::rc::Rc;
@@ -46,6 +47,8 @@ pub(crate) enum Disruption {
     Accident,
     /// A client fills the council with locks.
     Leak,
+    /// The link between two members breaks, and both still reach a third.
+    BrokenLink,
 }
 
 impl Disruption {
@@ -91,6 +94,7 @@ pub(crate) async fn run(site: &Site, disruption: Disruption) {
         Disruption::Download => downloads::run(site).await,
         Disruption::Accident => accidents::run(site).await,
         Disruption::Leak => leaks::run(site).await,
+        Disruption::BrokenLink => links::run(site).await,
     }
 }
 

@@ -1,0 +1,191 @@
+//! The ways in which one link can half work.
+
+use mingle::monitoring::{Connections, Path, Paths};
+use mingle::{Builder, CallError, Target};
+use mingle_test::{Cut, World, for_seeds};
+
+use crate::fleet::{
+    PROMPT, SECOND, Server, await_route, bootstrap, check_everybody, check_leave, check_pair,
+    check_write, is_held, lock, prompt, request, start, unique, way,
+};
+
+/// Returns a leader, two other voters and two clients.
+async fn cluster(world: &World, adapt: fn(Builder) -> Builder) -> Vec<Server> {
+    let mut hosts = start(world, 5, adapt).await;
+    bootstrap(world, &mut hosts, 3).await;
+    hosts
+}
+
+async fn await_repair(world: &World, hosts: &[Server]) {
+    let is_clean = |host: &Server| host.output().node.broken_links().is_empty();
+    world.until("no link is reported", || hosts.iter().all(is_clean)).await;
+}
+
+async fn relayed_streams(hosts: &[Server]) -> u64 {
+    let mut sum = 0;
+    for host in hosts {
+        sum += host.run(async |it| it.node.stats().await.get("streams_relayed").unwrap()).await;
+    }
+    sum
+}
+
+#[test]
+fn everything_works_across_a_broken_link_to_the_leader() {
+    let cuts = [Cut::Partition, Cut::OneWay, Cut::Packets, Cut::Streams, Cut::Connections];
+    for how in cuts.into_iter().chain([Cut::LongPackets]) {
+        // Odd seeds cut the other direction.
+        for_seeds(0..2, move |world| async move {
+            let hosts = cluster(&world, |it| it).await;
+            let (boss, client) = (&hosts[0], &hosts[4]);
+            let held = lock(client).await.unwrap();
+            let [from, to] = if world.seed() % 2 == 0 { [boss, client] } else { [client, boss] };
+            let outage = world.outage([from], [to], how);
+            for (from, to) in [(client, boss), (boss, client)] {
+                await_route(from, to).await;
+                check_pair(&world, from, to).await;
+                check_write(from, hosts.len()).await;
+            }
+            drop(prompt("a lock", lock(client)).await.unwrap());
+            check_everybody(&hosts, client, 2).await;
+            world.sleep(20 * SECOND).await;
+            assert!(way(from, to).is_some(), "{how:?} is not reported");
+
+            drop(outage);
+            check_pair(&world, client, boss).await;
+            await_repair(&world, &hosts).await;
+            let before = relayed_streams(&hosts).await;
+            check_pair(&world, from, to).await;
+            world.sleep(20 * SECOND).await;
+            assert_eq!(relayed_streams(&hosts).await, before, "the direct link is not used again");
+            assert!(is_held(client, held).await, "{how:?} has cost a lock");
+
+            let _outage = world.outage([from], [to], how);
+            check_leave(&world, &hosts, client).await;
+        });
+    }
+}
+
+#[test]
+fn a_lock_outlasts_a_link_that_flaps_or_loses_most_traffic() {
+    for_seeds(0..8, |world| async move {
+        let hosts = cluster(&world, |it| it).await;
+        let (boss, client) = (&hosts[0], &hosts[4]);
+        let held = lock(client).await.unwrap();
+        let how = if world.seed() % 2 == 0 { Cut::Partition } else { Cut::HeavyLoss };
+        let pause = || SECOND / 1000 * u32::try_from(world.random(100..6000)).unwrap();
+        for _ in 0..12 {
+            let outage = world.outage([boss, client], [boss, client], how);
+            world.sleep(pause()).await;
+            await_route(client, boss).await;
+            drop(outage);
+            world.sleep(pause()).await;
+        }
+        assert!(is_held(client, held).await);
+    });
+}
+
+#[test]
+fn a_member_without_udp_has_its_writes_confirmed_and_leaves() {
+    for_seeds(0..3, |world| async move {
+        let hosts = cluster(&world, |it| it).await;
+        let (others, client) = (&hosts[..4], &hosts[4]);
+        let _outages = [
+            world.outage([client], others, Cut::Packets),
+            world.outage(others, [client], Cut::Packets),
+        ];
+        check_write(client, hosts.len()).await;
+        check_write(&hosts[1], hosts.len()).await;
+        check_pair(&world, client, &hosts[2]).await;
+        let receipt = client.run(async |it| it.node.broadcast(unique(16)).await).await.unwrap();
+        assert_eq!(receipt.reached, 4);
+        check_everybody(&hosts, client, 2).await;
+        assert_eq!(relayed_streams(&hosts).await, 0);
+        check_leave(&world, &hosts, client).await;
+    });
+}
+
+/// The program panics if a request arrives twice.
+#[test]
+fn a_call_in_flight_is_unclear_and_later_ones_outlast_their_relay() {
+    for_seeds(0..4, |world| async move {
+        let hosts = start(&world, 5, |it| it).await;
+        let (from, to) = (&hosts[3], &hosts[4]);
+        request(from, to).await.unwrap();
+        // The request still arrives, but its response does not.
+        let _outage = world.outage([to], [from], Cut::OneWay);
+        let result = prompt("the call in flight", request(from, to)).await;
+        assert!(matches!(result, Err(CallError::Unclear { .. })), "{result:?}");
+        request(from, to).await.unwrap();
+
+        world.until("it is reported", || way(from, to).is_some()).await;
+        let Some(Connections::Relayed(relay)) = way(from, to) else { panic!() };
+        let relay = hosts.iter().find(|host| host.name() == *relay).unwrap();
+        match world.seed() % 4 {
+            0 => relay.kill().await,
+            1 => relay.power_cut().await,
+            2 => relay.pause().await,
+            _ => world.cut(relay, to).await,
+        }
+        await_route(from, to).await;
+        check_pair(&world, from, to).await;
+    });
+}
+
+#[test]
+fn a_session_that_was_idle_when_its_link_broke_loses_no_call() {
+    for_seeds(0..4, |world| async move {
+        let hosts = start(&world, 8, |it| it).await;
+        let (from, to) = (&hosts[3], &hosts[4]);
+        request(from, to).await.unwrap();
+        let _outage = world.outage([from], [to], Cut::Streams);
+        world.sleep(3 * SECOND).await;
+        prompt("the next call", request(from, to)).await.unwrap();
+    });
+}
+
+#[test]
+fn a_relay_hides_nothing_from_tests_of_the_network() {
+    for_seeds(0..1, |world| async move {
+        let hosts = start(&world, 3, |it| it).await;
+        let (from, to) = (&hosts[1], &hosts[2]);
+        let _answering = to.run(async |it| Paths::open(&it.node)).await;
+        let _outage = world.outage([from], [to], Cut::Partition);
+        await_route(from, to).await;
+        world
+            .until("probes fail", || {
+                from.is(|it| it.node.member("host-2").unwrap().degraded().is_some())
+            })
+            .await;
+        from.run(async |it| {
+            assert_eq!(Paths::open(&it.node).test("host-2", SECOND).await, Path::Silent);
+            let results =
+                mingle::serf::Serf::open(&it.node).reachability(Target::others(), PROMPT).await;
+            assert_eq!(
+                Vec::from_iter(results.unwrap().iter().map(|it| it.result.is_ok())),
+                [true, false]
+            );
+            assert_eq!(it.node.stats().await.get("members_relayed"), Some(1));
+        })
+        .await;
+    });
+}
+
+#[test]
+fn without_relays_a_reader_knows_that_its_copy_can_be_stale() {
+    for_seeds(0..2, |world| async move {
+        let hosts = start(&world, 4, |it| it.relays(false)).await;
+        let (reader, owner) = (&hosts[2], &hosts[3]);
+        let outage = world.outage([reader], [owner], Cut::Partition);
+        owner.run(async |it| it.state.set("ready", "no").unwrap()).await;
+        world.until("it knows", || reader.is(|it| it.state.behind() == [owner.name()])).await;
+        assert_eq!(way(reader, owner), Some(Connections::Blocked));
+        assert!(request(reader, owner).await.is_err());
+        assert_eq!(relayed_streams(&hosts).await, 0);
+
+        drop(outage);
+        await_repair(&world, &hosts).await;
+        let is_current = || reader.is(|it| it.state.get(&owner.name(), "ready").is_some());
+        world.until("the copy is current", is_current).await;
+        assert!(reader.is(|it| it.state.behind().is_empty()));
+    });
+}

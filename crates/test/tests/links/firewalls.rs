@@ -1,0 +1,49 @@
+//! A member accepts no connections at all, although it can open them.
+
+use mingle_test::{Cut, for_seeds};
+
+use crate::fleet::{PROMPT, SECOND, add, bootstrap, is_held, leader, lock, prompt, start};
+
+#[test]
+fn a_leader_that_accepts_no_connections_hands_over() {
+    for_seeds(0..6, |world| async move {
+        let adapt =
+            [|it| it, |it: mingle::Builder| it.relays(false)][usize::from(world.seed() % 2 == 1)];
+        let mut hosts = start(&world, 5, adapt).await;
+        bootstrap(&world, &mut hosts, 3).await;
+        let mut locks = Vec::new();
+        for host in &hosts[..4] {
+            locks.push(lock(host).await.unwrap());
+        }
+        // The voters keep their connections. Only the last host needs a new one.
+        world.sleep(40 * SECOND).await;
+        let _outage = world.outage(&hosts[1..], [&hosts[0]], Cut::Connections);
+        let began = world.elapsed();
+        drop(lock(&hosts[4]).await.unwrap());
+        world.note(&format!("the handover took {:?}", world.elapsed() - began));
+        let successor = leader(&hosts);
+        assert_ne!(successor, Some(0));
+
+        world.sleep(30 * SECOND).await;
+        assert_eq!(leader(&hosts), successor);
+        for (host, held) in hosts.iter().zip(locks) {
+            assert!(is_held(host, held).await);
+            drop(prompt("a lock", lock(host)).await.unwrap());
+        }
+    });
+}
+
+#[test]
+fn a_new_member_does_not_wait_for_the_state_of_such_a_member() {
+    for_seeds(0..3, |world| async move {
+        let hosts = start(&world, 3, |it| it).await;
+        hosts[1].run(async |it| it.state.set("ready", "yes").unwrap()).await;
+        let new = add(&world, 1, |it| it);
+        let _outage = world.outage(hosts.iter().chain(&new), [&hosts[2]], Cut::Connections);
+        let began = world.elapsed();
+        new[0].run(async |it| it.state.caught_up().await).await;
+        assert!(world.elapsed() - began <= PROMPT, "{:?}", world.elapsed() - began);
+        assert_eq!(new[0].output().state.behind(), ["host-2"]);
+        assert!(new[0].output().state.get("host-1", "ready").is_some());
+    });
+}
