@@ -162,7 +162,9 @@ impl Server {
 /// Adapts a response to its receiver. An older member could not decode some errors.
 fn readable_for(node: &Node, member: &str, response: Response) -> Response {
     match response {
-        Response::Hello(Ok(condition)) if node.is_blocked(member) => Response::Blocked(condition),
+        Response::Hello(Ok(condition)) if node.is_blocked(member) && !node.lacks(member, 5) => {
+            Response::Blocked(condition)
+        }
         Response::Failed(error @ Error::ClocksDisagree { .. }) if node.lacks(member, 3) => {
             Response::Failed(Problem::Unreachable(error.to_string()).of(node.cluster.name()))
         }

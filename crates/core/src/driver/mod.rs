@@ -236,7 +236,12 @@ impl Driver {
                 target: TARGET,
                 "this node lacks CPU time; check the load of its machine, its CPU limit and swapping"
             ),
-            (true, false) => info!(target: TARGET, "this node has enough CPU time again"),
+            (true, false) => {
+                info!(target: TARGET, "this node has enough CPU time again");
+                let members = self.shared.published.live_others();
+                let degraded = members.iter().filter(|it| it.degraded().is_some());
+                degraded.for_each(|member| self.shared.traffic.routes.doubt(member));
+            }
             (false, false) | (true, true) => {}
         }
     }

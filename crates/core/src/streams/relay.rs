@@ -12,7 +12,7 @@ use std::time::Duration;
 use mingle_proto::Cidr;
 use mingle_wire::messaging::{Accepted, Opening, SALT};
 use mingle_wire::{Ack, Parties, Side, StreamMessage, memberlist};
-use tokio::io::{AsyncWriteExt as _, copy_bidirectional_with_sizes};
+use tokio::io::{AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf, copy_buf, split};
 use tracing::Span;
 
 use super::exchange::Open;
@@ -31,6 +31,9 @@ const MAX_PER_MEMBER: usize = 64;
 const BUFFER: usize = 16 << 10;
 /// The pause between checks that both ends are alive. A silent host would keep its slots for minutes.
 const CHECK: Duration = Duration::from_secs(15);
+
+/// The error of a relay that has reached one of its limits.
+pub(crate) const FULL: io::ErrorKind = io::ErrorKind::QuotaExceeded;
 
 #[derive(Debug)]
 pub(crate) struct Relaying {
@@ -80,7 +83,9 @@ pub(super) async fn dial(shared: &Arc<Shared>, relay: &str, to: &str) -> io::Res
     let relay = shared.published.live_member(relay).ok_or(io::ErrorKind::HostUnreachable)?;
     // A refusal by the relay's machine must not look like one by the member's.
     let stream = request(shared, &relay, Opening::Relay { to }).await;
-    stream.map_err(|_| io::ErrorKind::HostUnreachable.into())
+    stream.map_err(
+        |error| if error.kind() == FULL { error } else { io::ErrorKind::HostUnreachable.into() },
+    )
 }
 
 /// Connects directly, and returns the stream if the member accepts the opening.
@@ -93,12 +98,15 @@ async fn request(shared: &Arc<Shared>, to: &Member, opening: Opening<'_>) -> io:
     parties.encode_strict(Opening::NUMBER, &opening.encode(&[0; SALT]), &mut message);
     open.write(message).await?;
     let response = open.read_message().await.unwrap_or_default();
-    let is_accepted = matches!(memberlist::decode_stream(&response),
-        Ok(StreamMessage::Ack(ack)) if ack.seq == Accepted::Yes.number());
-    if is_accepted && open.decoder.buffered() == 0 {
-        return Ok(open.into_stream());
+    let answer = match memberlist::decode_stream(&response) {
+        Ok(StreamMessage::Ack(ack)) => Accepted::of(ack.seq),
+        _ => None,
+    };
+    match answer {
+        Some(Accepted::Yes) if open.decoder.buffered() == 0 => Ok(open.into_stream()),
+        Some(Accepted::TooMany) => Err(FULL.into()),
+        _ => Err(io::ErrorKind::HostUnreachable.into()),
     }
-    Err(io::ErrorKind::HostUnreachable.into())
 }
 
 /// Returns the names in the first message of a stream, and its purpose.
@@ -166,13 +174,20 @@ pub(super) async fn forward(mut open: Open, parties: Parties<'_>, to: &str, with
         };
         respond(&mut open, Accepted::Yes).await.ok().map(|()| onward)
     };
-    let Ok(Some(mut onward)) = timeout(within, connected).await else { return };
+    let Ok(Some(onward)) = timeout(within, connected).await else { return };
     traffic.tallies.count(Tally::StreamsRelayed);
-    let mut stream = open.into_stream();
+    let ((from_dialer, to_dialer), (from_target, to_target)) =
+        (split(open.into_stream()), split(onward));
     tokio::select! {
-        _ = copy_bidirectional_with_sizes(&mut stream, &mut onward, BUFFER, BUFFER) => {}
+        _ = async { tokio::join!(pump(from_dialer, to_target), pump(from_target, to_dialer)) } => {}
         () = gone(&shared, [from, to]) => {}
     }
+}
+
+/// Copies one direction. Even after an error, the bytes that have arrived before must reach their reader.
+async fn pump(from: ReadHalf<AnyStream>, mut to: WriteHalf<AnyStream>) {
+    let _ = copy_buf(&mut BufReader::with_capacity(BUFFER, from), &mut to).await;
+    let _ = timeout(CHECK, to.shutdown()).await;
 }
 
 /// Returns when one of these members has not been alive at two checks in a row.

@@ -30,7 +30,7 @@ pub struct BrokenLink {
     pub member: Arc<str>,
     /// The way that new connections to the member take.
     pub connections: Connections,
-    /// `true` if packets of the greatest size are lost on the way there or back. The node then also
+    /// `true` if packets are lost on the way there or back. The node then also
     /// sends its confirmations and broadcasts on a stream.
     pub loses_packets: bool,
 }
@@ -139,6 +139,16 @@ impl Routes {
 
     pub(crate) fn connections(&self, member: &str) -> Connections {
         self.read(member, |route| route.connections.clone()).unwrap_or_default()
+    }
+
+    /// Returns the relays of all routes.
+    pub(crate) fn relays(&self) -> BTreeSet<Arc<str>> {
+        self.table
+            .borrow()
+            .routes
+            .values()
+            .filter_map(|it| it.connections.relay().cloned())
+            .collect()
     }
 
     /// Sends a copy of a packet on a stream, if packets to this address are lost.

@@ -34,23 +34,13 @@ pub(crate) async fn follow<T, F: Future<Output = io::Result<T>>>(
     attempt: impl Fn(Option<Arc<str>>) -> F,
 ) -> io::Result<T> {
     let (routes, name) = (&shared.traffic.routes, member.name());
-    let patience = PATIENCE + member.round_trips.measured_handshakes();
     loop {
         routes.change(name, |route| route.used = tokio::time::Instant::now());
         let before = routes.connections(name);
-        let has_moved = |route: Option<&Route>| {
-            route.and_then(|route| route.connections.relay()) != before.relay()
-        };
-        let overdue = async {
-            if timeout(patience, routes.until(name, has_moved)).await.is_err() {
-                routes.doubt(member);
-                routes.until(name, has_moved).await;
-            }
-        };
         let result = tokio::select! {
             biased;
             result = attempt(before.relay().cloned()) => result,
-            () = overdue => continue,
+            () = rerouted(shared, member, before.relay()) => continue,
         };
         if result.is_err() || before == Connections::Blocked {
             routes.doubt(member);
@@ -61,14 +51,33 @@ pub(crate) async fn follow<T, F: Future<Output = io::Result<T>>>(
         // A firewall that rejects connections looks like a crash, until a relay has tried too. A relay that
         // has failed may have passed the test that is running, so the next one counts.
         let (tests, limit) =
-            if before.relay().is_some() { (2, RELAY_CHANGE) } else { (1, patience) };
+            if before.relay().is_some() { (2, RELAY_CHANGE) } else { (1, patience(member)) };
         let wanted = routes.read(name, |route| route.tests + tests);
         let is_tested = |route: Option<&Route>| {
-            has_moved(route) || route.is_none_or(|route| Some(route.tests) >= wanted)
+            relay_of(route) != before.relay()
+                || route.is_none_or(|route| Some(route.tests) >= wanted)
         };
         let _ = timeout(limit, routes.until(name, is_tested)).await;
         if routes.connections(name).relay() == before.relay() {
             return result;
         }
     }
+}
+
+/// Returns when the member's relay is no longer this one. The link is in doubt if the wait takes long.
+pub(super) async fn rerouted(shared: &Shared, member: &Member, relay: Option<&Arc<str>>) {
+    let routes = &shared.traffic.routes;
+    let moved = || routes.until(member.name(), |route| relay_of(route) != relay);
+    if timeout(patience(member), moved()).await.is_err() {
+        routes.doubt(member);
+        moved().await;
+    }
+}
+
+fn relay_of(route: Option<&Route>) -> Option<&Arc<str>> {
+    route?.connections.relay()
+}
+
+fn patience(member: &Member) -> Duration {
+    PATIENCE + member.round_trips.measured_handshakes()
 }

@@ -1,11 +1,13 @@
-//! Finds out whether packets of the greatest size reach a member and come back.
+//! Finds out whether packets reach a member and come back.
+//!
+//! They are short, because many members may test a congested link at the same time.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::host::random;
 use crate::host::runtime::timeout;
-use crate::host::{fill_random, random};
 use crate::messaging::{CodecMessage, Messaging, OnlyPostcard, notes};
 use crate::streams::routes::Route;
 
@@ -17,25 +19,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Echo {
     ticket: u64,
     is_response: bool,
-    padding: Vec<u8>,
 }
 
 impl CodecMessage for Echo {
     const NAME: &'static str = "mingle/notes/link";
     type Codec = OnlyPostcard;
-}
-
-impl Echo {
-    /// The most bytes besides the padding.
-    const OVERHEAD: usize = 14;
-
-    fn send(messaging: &Messaging, to: &str, ticket: u64, is_response: bool, most: usize) {
-        let room = notes::room::<Self>(messaging).saturating_sub(Self::OVERHEAD);
-        let mut padding = vec![0; room.min(most)];
-        // Compression would shorten anything else.
-        fill_random(&mut padding);
-        notes::send_directly(messaging, to, &Self { ticket, is_response, padding });
-    }
 }
 
 /// Returns `true` if the member sends a packet back.
@@ -45,7 +33,7 @@ pub(super) async fn pass(messaging: &Messaging, member: &str) -> bool {
     for tries in 0..TRIES {
         // The trial of connections may have measured the distance meanwhile.
         let Some(known) = shared.published.live_member(member) else { return false };
-        Echo::send(messaging, member, ticket, false, usize::MAX);
+        notes::send_directly(messaging, member, &Echo { ticket, is_response: false });
         let is_back = |route: Option<&Route>| route.is_some_and(|route| route.echo == ticket);
         let pause = PAUSE + known.round_trips.allowance() / (2 * TRIES);
         if timeout(pause, shared.traffic.routes.until(member, is_back)).await.is_ok() {
@@ -59,10 +47,10 @@ pub(super) async fn pass(messaging: &Messaging, member: &str) -> bool {
 }
 
 pub(crate) fn on_note(messaging: &Messaging, from: &str, message: &[u8]) {
-    let Ok(Echo { ticket, is_response, padding }) = postcard::from_bytes(message) else { return };
+    let Ok(Echo { ticket, is_response }) = postcard::from_bytes(message) else { return };
     if is_response {
         messaging.shared.traffic.routes.change(from, |route| route.echo = ticket);
     } else {
-        Echo::send(messaging, from, ticket, true, padding.len());
+        notes::send_directly(messaging, from, &Echo { ticket, is_response: true });
     }
 }

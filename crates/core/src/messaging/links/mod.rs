@@ -14,7 +14,7 @@ use self::trials::Search;
 use super::Messaging;
 use crate::history::member::Member;
 use crate::host::runtime::{JoinSet, sleep, timeout};
-use crate::streams::routes::{BrokenLink, Connections, PATIENCE, Route, Routes, Tunnel};
+use crate::streams::routes::{BrokenLink, Connections, DIALECT, PATIENCE, Route, Routes, Tunnel};
 
 const TARGET: &str = "mingle::links";
 
@@ -58,6 +58,8 @@ async fn keep(messaging: Arc<Messaging>, name: Arc<str>, turns: Arc<Semaphore>) 
     }
     link.routes().table.send_modify(|table| drop(table.routes.remove(&name)));
     link.set_unreachable(false);
+    // A session that was still connecting during the last test may have taken the relay.
+    messaging.sessions.reroute(&name, None, messaging.shared.clock.now(), Duration::MAX);
 }
 
 struct Link<'l> {
@@ -71,10 +73,12 @@ impl Link<'_> {
         &self.messaging.shared.traffic.routes
     }
 
-    /// Returns the member while it is alive at the route's address.
+    /// Returns the member while it is alive at the route's address, and has not been rolled back.
     fn member(&self) -> Option<Arc<Member>> {
         let address = self.routes().read(self.name, |route| route.address)?;
-        self.messaging.shared.published.live_member(self.name).filter(|it| it.address() == address)
+        let member = self.messaging.shared.published.live_member(self.name)?;
+        (member.address() == address && member.versions().dialect() >= Some(DIALECT))
+            .then_some(member)
     }
 
     async fn watch(&self, turns: &Semaphore) {
@@ -86,11 +90,12 @@ impl Link<'_> {
             routes.change(name, |route| route.is_doubted = false);
             let fault = self.test(&member, &mut search).await;
             drop(turn);
-            let is_same = std::mem::replace(&mut last, fault.clone()) == fault;
+            let is_same =
+                std::mem::replace(&mut last, fault.clone()) == fault && !search.is_recovering();
             if is_same || fault.is_none() {
                 self.confirm(fault.clone());
             }
-            pause = if is_same && !search.is_recovering() { 2 * pause } else { 2 * PATIENCE };
+            pause = if is_same { 2 * pause } else { 2 * PATIENCE };
             pause = pause.min(LONGEST_PAUSE);
             let Some(fault) = fault else {
                 sleep(QUIET).await;

@@ -1,11 +1,13 @@
 //! Finds out whether connections reach a member directly, through a relay, or not at all.
 
 use std::future::{pending, poll_fn};
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_wire::State;
 use mingle_wire::messaging::Opening;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::history::member::Member;
@@ -15,13 +17,14 @@ use crate::messaging::NotSent;
 use crate::messaging::record_streams::dialing;
 use crate::messaging::record_streams::records::Records;
 use crate::shared::Shared;
+use crate::streams::relay;
 use crate::streams::routes::{Connections, DIALECT, PATIENCE};
 use crate::sync::Flag;
 
 /// The time limit of a trial on a LAN.
 const LIMIT: Duration = Duration::from_secs(1);
 /// The bytes of a trial. They fill a segment, so that a small MTU makes it fail.
-const LENGTH: usize = 2000;
+const LENGTH: usize = 1500;
 /// The number of relays in the first search. It doubles while searches fail.
 const FIRST_RELAYS: usize = 3;
 const MAX_RELAYS: usize = 12;
@@ -50,13 +53,15 @@ impl Search {
         present: Connections,
     ) -> Connections {
         let (passed, trips) = (std::mem::take(&mut self.passed), &member.round_trips);
+        let mut is_full = false;
         if let Connections::Relayed(relay) = &present {
             let prompt = 2 * PATIENCE + trips.measured_allowance() / 2;
             let (direct, relayed) = tokio::join!(
                 timeout(prompt, trial(shared, member, None)),
                 timeout(LIMIT + trips.allowance(), trial(shared, member, Some(relay))),
             );
-            match (direct == Ok(true), relayed == Ok(true)) {
+            is_full = relayed == Ok(Err(relay::FULL));
+            match (direct == Ok(Ok(())), relayed == Ok(Ok(()))) {
                 (true, true) if passed + 1 < RECOVERY => {
                     self.passed = passed + 1;
                     return present;
@@ -68,7 +73,7 @@ impl Search {
         }
         let found = race(shared, member, self.relays(shared, member, present.relay())).await;
         self.failed = if found == Connections::Blocked { self.failed.saturating_add(1) } else { 0 };
-        found
+        if is_full && found == Connections::Blocked { present } else { found }
     }
 
     /// Chooses the relays to try. `failed` is one that has just stopped working.
@@ -78,14 +83,17 @@ impl Search {
         }
         let mut members = shared.published.live_others();
         members.retain(|it| it.name() != to.name() && it.versions().dialect() >= Some(DIALECT));
+        let in_use = shared.traffic.routes.relays();
         members.sort_by_cached_key(|it| {
             let is_doubtful = it.state != State::Alive
                 || it.is_leaving()
                 || failed.is_some_and(|failed| **failed == *it.name())
                 || shared.traffic.routes.connections(it.name()) != Connections::Direct;
-            // A near relay adds the least delay. Later searches need other ones.
+            // A near relay adds the least delay, and one that is in use may be the only bridge. Later
+            // searches need other ones.
             let is_far = self.failed == 0 && it.round_trips.measured() != Some(Duration::ZERO);
-            (is_doubtful, is_far, random())
+            let is_untried = self.failed > 0 || !in_use.contains(it.name());
+            (is_doubtful, is_untried, is_far, random())
         });
         let count = MAX_RELAYS.min(FIRST_RELAYS << self.failed.min(8));
         members.iter().take(count).map(|it| it.name().into()).collect()
@@ -97,7 +105,7 @@ impl Search {
 async fn race(shared: &Arc<Shared>, member: &Arc<Member>, relays: Vec<Arc<str>>) -> Connections {
     let (failed, trips) = (Flag::new(), &member.round_trips);
     let direct = async {
-        if !trial(shared, member, None).await {
+        if trial(shared, member, None).await.is_err() {
             failed.settle(true);
             pending::<()>().await;
         }
@@ -125,9 +133,15 @@ async fn first_to_pass(
     member: &Arc<Member>,
     relays: Vec<Arc<str>>,
 ) -> Option<Arc<str>> {
+    // All relays may use the same congested link, so only one at a time sends the long record.
+    let turn = Arc::new(Semaphore::new(1));
     let mut trials = JoinSet::from_iter(relays.into_iter().map(|relay| {
-        let (shared, member) = (Arc::clone(shared), Arc::clone(member));
-        async move { trial(&shared, &member, Some(&relay)).await.then_some(relay) }
+        let (shared, member, turn) = (Arc::clone(shared), Arc::clone(member), Arc::clone(&turn));
+        async move {
+            let records = connect(&shared, &member, Some(&relay)).await.ok()?;
+            let _turn = turn.acquire().await;
+            exchange(records).await.ok().map(|()| relay)
+        }
     }));
     loop {
         if let Ok(Some(relay)) = trials.join_next().await? {
@@ -136,15 +150,33 @@ async fn first_to_pass(
     }
 }
 
-/// Returns `true` if a new stream carries a long record to the member and back.
-async fn trial(shared: &Arc<Shared>, member: &Member, relay: Option<&Arc<str>>) -> bool {
+/// Succeeds if a new stream carries a long record to the member and back.
+async fn trial(
+    shared: &Arc<Shared>,
+    member: &Member,
+    relay: Option<&Arc<str>>,
+) -> Result<(), ErrorKind> {
+    exchange(connect(shared, member, relay).await?).await
+}
+
+/// Returns `None` if the link works, but the member has too many streams.
+async fn connect(
+    shared: &Arc<Shared>,
+    member: &Member,
+    relay: Option<&Arc<str>>,
+) -> Result<Option<Records>, ErrorKind> {
     let opening = dialing::open_via(shared, member, Opening::Test, relay.cloned(), &|| true);
-    let mut records = match Box::pin(opening).await {
-        Ok(Ok(records)) => records,
-        // The link works, although the member has too many streams.
-        other => return matches!(other, Ok(Err(NotSent::Busy))),
-    };
-    records.send(&[0; LENGTH]).await.is_ok() && receive(&mut records).await.is_some()
+    match Box::pin(opening).await.map_err(|error| error.kind())? {
+        Ok(records) => Ok(Some(records)),
+        Err(NotSent::Busy) => Ok(None),
+        Err(_) => Err(ErrorKind::ConnectionAborted),
+    }
+}
+
+async fn exchange(records: Option<Records>) -> Result<(), ErrorKind> {
+    let Some(mut records) = records else { return Ok(()) };
+    records.send(&[0; LENGTH]).await.map_err(|error| error.kind())?;
+    receive(&mut records).await.map(drop).ok_or(ErrorKind::UnexpectedEof)
 }
 
 /// Responds to the trial of a member.

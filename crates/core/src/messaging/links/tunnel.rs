@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::task::Poll;
 use std::time::Duration;
 
+use mingle_wire::Side;
 use mingle_wire::messaging::{MAX_RECORD, Opening};
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::time::Instant;
@@ -38,7 +39,7 @@ pub(super) async fn dial(messaging: &Messaging, name: &str, mut packets: Receive
         let has_changed = |route: Option<&Route>| route.is_none_or(|it| it.connections != way);
         put(messaging, &mut records, &first);
         tokio::select! {
-            _ = carry(messaging, records, member.address(), &mut packets) => {}
+            _ = carry(messaging, records, (member.address(), Side::Dialer), &mut packets) => {}
             () = routes.until(name, has_changed) => {}
         }
     }
@@ -54,7 +55,7 @@ pub(crate) async fn serve(messaging: &Messaging, records: Records, name: &str) {
     let (from, (tunnel, mut packets)) = (member.address(), mpsc::channel(MAX_QUEUED));
     // This ends an earlier tunnel of the member.
     traffic.routes.table.send_modify(|table| drop(table.returns.insert(from, tunnel)));
-    carry(messaging, records, from, &mut packets).await;
+    carry(messaging, records, (from, Side::Listener), &mut packets).await;
     drop(packets);
     traffic.routes.table.send_modify(|table| table.returns.retain(|_, it| !it.is_closed()));
 }
@@ -69,7 +70,7 @@ fn put(messaging: &Messaging, records: &mut Records, body: &[u8]) {
 async fn carry(
     messaging: &Messaging,
     mut records: Records,
-    from: SocketAddr,
+    (from, side): (SocketAddr, Side),
     packets: &mut Receiver<Vec<u8>>,
 ) -> Option<()> {
     loop {
@@ -87,6 +88,10 @@ async fn carry(
         tokio::select! {
             has_packet = received => has_packet.then_some(())?,
             () = sleep_until(end) => return None,
+        }
+        // The dialer's empty packets keep the tunnel open only if something comes back.
+        if body.is_empty() && side == Side::Listener && records.is_flushed() {
+            records.put(&[]);
         }
         messaging.driver.upgrade()?.send(Box::new(Command::Packet { from, body })).await.ok()?;
     }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use mingle_wire::messaging::{Accepted, Keying, Opening, SALT};
 use mingle_wire::{Parties, Side, StreamMessage, memberlist};
@@ -43,10 +44,20 @@ pub(super) async fn open_if(
     let attempts = async {
         loop {
             let key = primary();
-            let attempt = |relay| open_via(shared, member, opening, relay, is_wanted);
+            // A subscriber receives a byte stream with its opening, which must therefore not be repeated.
+            let is_sent = AtomicBool::new(false);
+            let is_first =
+                || !matches!(opening, Opening::Bytes { .. }) || !is_sent.swap(true, Relaxed);
+            let may_send = || is_wanted() && is_first();
+            let attempt = |relay| open_via(shared, member, opening, relay, &may_send);
             match routing::follow(shared, member, attempt).await.unwrap_or_else(unreachable) {
                 // A rotation can retire the key while the first message is on its way.
                 Err(NotSent::Disconnected) if primary() != key => {}
+                // A proxy or a firewall may accept connections, and then close them.
+                Err(NotSent::Disconnected) => {
+                    shared.traffic.routes.doubt(member);
+                    return Err(NotSent::Disconnected);
+                }
                 result => return result,
             }
         }

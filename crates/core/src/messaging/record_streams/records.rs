@@ -111,6 +111,10 @@ impl Records {
         self.writer.write_with(&sealing.envelope, nonce, &mut self.out, write);
     }
 
+    pub(crate) const fn is_flushed(&self) -> bool {
+        self.out.is_empty()
+    }
+
     pub(crate) async fn send(&mut self, record: &[u8]) -> io::Result<()> {
         self.put(record);
         std::future::poll_fn(|context| self.poll_flush(context)).await

@@ -21,12 +21,12 @@ use tracing::info_span;
 
 use super::{Delivery, DeliverySender, FIRST, KEEPS, Outgoing, Peer, REFUSED, Streams};
 use crate::error::SendError;
-use crate::host::runtime::timeout;
+use crate::host::runtime::{sleep, timeout};
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{MAX_DIRECT, MESSAGES, Open, Outcome, ReadError, connect};
 use crate::streams::routing;
-use crate::transport::AnyTransport;
+use crate::transport::{AnyStream, AnyTransport};
 use crate::user_messages::Recipient;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -171,18 +171,37 @@ async fn begin(
 ) -> Result<(Open, bool), SendError> {
     let to = peer.address;
     let member = peer.name.as_ref().and_then(|name| shared.published.live_member(name));
-    let stream = match member.filter(|it| it.address() == to).as_deref() {
-        Some(member) => {
-            let attempt = |relay: Option<Arc<str>>| async move {
-                routing::connect(shared, member, relay.as_deref()).await
-            };
-            Box::pin(routing::follow(shared, member, attempt)).await.map_err(|_| {
-                shared.traffic.tallies.count(Tally::DialsFailed);
-                failed(to, ExchangeEnd::Unreachable)
-            })?
-        }
-        None => connect(transport, shared, to).await.map_err(|(end, _)| failed(to, end))?,
+    let Some(member) = &member.filter(|it| it.address() == to) else {
+        let stream = connect(transport, shared, to).await.map_err(|(end, _)| failed(to, end))?;
+        return send_first(stream, shared, peer, payload).await;
     };
+    let attempt = |relay: Option<Arc<str>>| async move {
+        Ok((routing::connect(shared, member, relay.as_deref()).await?, relay))
+    };
+    let (stream, relay) =
+        Box::pin(routing::follow(shared, member, attempt)).await.map_err(|_| {
+            shared.traffic.tallies.count(Tally::DialsFailed);
+            failed(to, ExchangeEnd::Unreachable)
+        })?;
+    // A stream whose way has changed may still work, so its message gets a moment.
+    let lost = async {
+        routing::rerouted(shared, member, relay.as_ref()).await;
+        sleep(CHECK_INTERVAL + member.round_trips.measured_allowance()).await;
+    };
+    tokio::select! {
+        biased;
+        result = Box::pin(send_first(stream, shared, peer, payload)) => result,
+        () = lost => Err(failed(to, ExchangeEnd::Broken)),
+    }
+}
+
+async fn send_first(
+    stream: AnyStream,
+    shared: &Arc<Shared>,
+    peer: &Peer,
+    payload: &[u8],
+) -> Result<(Open, bool), SendError> {
+    let to = peer.address;
     let side = "dialled";
     let span =
         info_span!(target: TARGET, "exchange", peer = %to, side, content = MESSAGES, error = Empty);
