@@ -2,7 +2,7 @@
 
 use super::{UNTIL, in_own_network};
 
-/// The agents `a` to `d` have the addresses 127.0.0.1 to 127.0.0.4, and `a` and `b` offer a service.
+/// The agents `a` to `d` have the addresses 127.0.1.1 to 127.0.1.4, and `a` and `b` offer a service.
 const CLUSTER: &str = r#"
 mount -t tmpfs -o mode=700 none /mnt; mount -t tmpfs none /dev/shm; cd /mnt
 openssl req -x509 -newkey ed25519 -noenc -subj /CN=ca -keyout ca.key -out ca.pem 2>/dev/null
@@ -12,18 +12,21 @@ start() {
   openssl req -x509 -newkey ed25519 -noenc -subj /CN=$name -keyout $name.key -out $name.pem \
     -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:$name -CA ca.pem -CAkey ca.key 2>/dev/null
   [ $TRANSPORT = udp ] || tls="--tls-ca ca.pem --tls-cert $name.pem --tls-key $name.key"
-  at $name agent --name $name --bind 127.0.0.$(echo $name | tr a-d 1-4) --state $name --transport $TRANSPORT \
-    --retry-join 127.0.0.1:7946 --on 'query:who=echo here' $tls $FLAGS "$@" >/dev/null 2>$name.log &
+  at $name agent --name $name --bind 127.0.1.$(echo $name | tr a-d 1-4) --state $name --transport $TRANSPORT \
+    --retry-join 127.0.1.1:7946 --on 'query:who=echo here' $tls $FLAGS "$@" >/dev/null 2>$name.log &
 }
 start a --service web:80,check=none; start b --service web:80,check=none; start c
 start d --dns 127.0.0.1:8600 --on 'service:web=cat >backends'
 until_it 'at d info' 'members +4 alive'
-# Usage: lose RULE...
-lose() { nft "table ip faults { chain in { type filter hook input priority 0; $* }; }"; }
+# An agent that can't connect from its own address tries the system's choice, which would pass the rules.
+lose() {
+  nft "table ip faults { chain in {
+    type filter hook input priority 0; ip saddr 127.0.0.1 tcp dport 7946 drop; $* }; }"
+}
 "#;
 
-const A_TO_D: &str = "ip saddr 127.0.0.1 ip daddr 127.0.0.4";
-const D_TO_A: &str = "ip saddr 127.0.0.4 ip daddr 127.0.0.1";
+const A_TO_D: &str = "ip saddr 127.0.1.1 ip daddr 127.0.1.4";
+const D_TO_A: &str = "ip saddr 127.0.1.4 ip daddr 127.0.1.1";
 
 fn run(transport: &str, flags: &str, script: &str) {
     in_own_network(&format!("{UNTIL}\nTRANSPORT={transport} FLAGS='{flags}'\n{CLUSTER}\n{script}"));
@@ -41,8 +44,8 @@ fn check(transport: &str) {
         let reports =
             "until_it 'at d doctor --local' 'link from d to a is broken.* relayed through [bc]'
              curl -s --unix-socket d.sock localhost/metrics | grep '^mingle_members_relayed 1'
-             until_it 'dig @127.0.0.1 -p 8600 +short web.service.mingle | xargs' '^127.0.0.2$'
-             until_it 'grep -c 127.0.0.1 backends' '^0'
+             until_it 'dig @127.0.0.1 -p 8600 +short web.service.mingle | xargs' '^127.0.1.2$'
+             until_it 'grep -c 127.0.1.1 backends' '^0'
              at d reachability && exit 1
              at d doctor >found || grep link_relayed found
              grep -E 'quorum|recover' found && exit 1";
@@ -50,7 +53,7 @@ fn check(transport: &str) {
         let script = format!(
             "at a council init a; at a council add b; at a council add c
              at d lock held -- sh -c 'echo held >held; until [ -e done ]; do sleep 0.1; done' & holder=$!
-             until_it 'cat held' held; until_it 'grep -c 127.0.0.1 backends' '^[1-9]'
+             until_it 'cat held' held; until_it 'grep -c 127.0.1.1 backends' '^[1-9]'
              lose '{cut}'
              until_it 'at d query who; echo exit $?' '^exit 0'; until_it 'at a query who; echo exit $?' '^exit 0'
              for name in a d; do
@@ -84,6 +87,7 @@ fn a_broken_link_stops_nothing_over_quic() {
 fn a_firewall_that_rejects_connections_is_bypassed() {
     let script = format!(
         "lose '{D_TO_A} tcp dport 7946 reject with tcp reset;'
+         nft insert rule faults in ip saddr 127.0.0.1 tcp dport 7946 reject with tcp reset
          until_it 'at d query who; echo exit $?' '^exit 0'
          until_it 'at d doctor --local' '^warning link_relayed: a, d'"
     );
@@ -94,7 +98,7 @@ fn a_firewall_that_rejects_connections_is_bypassed() {
 fn a_leader_behind_a_firewall_hands_over() {
     for transport in ["udp", "tls"] {
         let script = "at a council init a; at a council add b; at a council add c
-             lose 'ip daddr 127.0.0.1 tcp dport 7946 tcp flags == syn drop;'
+             lose 'ip daddr 127.0.1.1 tcp dport 7946 tcp flags == syn drop;'
              until_it 'at d lock new -- echo granted' '^granted'
              grep 'hands over' a.log; at a lock new -- true";
         run(transport, "", script);
