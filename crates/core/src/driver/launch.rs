@@ -128,6 +128,7 @@ pub(crate) fn launch<H: Hooks>(
         detail: Detail::None,
         user_state: Vec::new(),
         nonces: Nonces::default(),
+        newest_ticket: None,
     });
     let on_end = OnEnd { shared: Arc::clone(&shared), hooks: Arc::clone(&driver.hooks) };
     spawn(driver.run(launch.hold, launch.remembered, on_end));

@@ -100,6 +100,8 @@ struct Driver {
     detail: Detail,
     user_state: Vec<u8>,
     nonces: Nonces,
+    /// The ticket of the last broadcast packet that was sent for the first time.
+    newest_ticket: Option<u32>,
 }
 
 /// The values that handles and the log have received, to notice changes.
@@ -556,9 +558,7 @@ impl Driver {
         if self.hooks.has_waiting_publications() {
             Node::withhold_receipt(&mut outbox.body);
         }
-        if tunnelled::is_broadcast(&outbox.body) {
-            self.shared.traffic.routes.copy(to, &outbox.body);
-        }
+        self.copy_to_tunnel(to, &outbox.body);
         let sealing = self.shared.traffic.sealer.current();
         let nonce = sealing.nonce(|nonce| self.nonces.fill(nonce));
         let packet = outbox.seal(&sealing.envelope, checksum, &nonce);

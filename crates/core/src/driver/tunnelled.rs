@@ -5,12 +5,13 @@
 use std::net::SocketAddr;
 
 use mingle_proto::Input;
-use mingle_wire::messaging::Note;
-use mingle_wire::native::{Native, Replicated};
+use mingle_wire::messaging::{Note, Publication};
+use mingle_wire::native::{Native, Replicated, Spread, UrgentClaim};
 
 use super::{Driver, notices};
+use crate::shared::Shared;
 
-pub(super) fn is_broadcast(body: &[u8]) -> bool {
+fn is_broadcast(body: &[u8]) -> bool {
     body.first() == Some(&mingle_wire::SECOND_DIALECT)
         && matches!(
             Native::decode(body),
@@ -18,7 +19,35 @@ pub(super) fn is_broadcast(body: &[u8]) -> bool {
         )
 }
 
+/// Returns `true` for a repeated broadcast that nothing else would deliver, after its member has failed to
+/// pass it on. Gossip also carries claims, and typed messages fall back to streams.
+fn is_last_resort(spread: &Spread<'_>) -> bool {
+    spread.part.first == spread.part.last
+        && Publication::of_broadcast(spread.payload).is_none()
+        && UrgentClaim::of_broadcast(spread.payload).is_none()
+}
+
 impl Driver {
+    /// Gives a packet of the node a copy on a stream, if it needs one.
+    pub(super) fn copy_to_tunnel(&mut self, to: SocketAddr, body: &[u8]) {
+        if !is_broadcast(body) {
+            return;
+        }
+        let Shared { published, traffic, .. } = &*self.shared;
+        if let Ok(Native::Spread(spread)) = Native::decode(body) {
+            // Tickets count up, and wrap around.
+            let is_repeated = |newest: u32| newest.wrapping_sub(spread.ticket) < 1 << 31;
+            if !self.newest_ticket.is_some_and(is_repeated) {
+                self.newest_ticket = Some(spread.ticket);
+            } else if is_last_resort(&spread)
+                && let Some(member) = published.live_others().iter().find(|it| it.address() == to)
+            {
+                return traffic.routes.insist(member, body);
+            }
+        }
+        traffic.routes.copy(to, body);
+    }
+
     pub(super) fn on_tunnelled(&mut self, from: SocketAddr, body: &[u8]) {
         if let Some(packet) = Replicated::decode(body) {
             self.hooks.on_replica_packet(packet);

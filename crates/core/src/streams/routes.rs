@@ -20,6 +20,8 @@ pub(crate) const DIALECT: u8 = 5;
 pub(crate) const PATIENCE: Duration = Duration::from_millis(250);
 /// The most links in doubt. Other members are only dialled directly.
 const MAX_ROUTES: usize = 256;
+/// The most packets that wait for a tunnel.
+pub(crate) const MAX_QUEUED: usize = 64;
 
 /// A link from this node to a live member that fails its tests:
 /// [`Cluster::broken_links`](crate::Cluster::broken_links).
@@ -61,8 +63,8 @@ pub(crate) type Tunnel = mpsc::Sender<Vec<u8>>;
 pub(crate) struct Route {
     pub(crate) address: SocketAddr,
     pub(crate) connections: Connections,
-    /// Set while packets are lost.
-    pub(crate) tunnel: Option<Tunnel>,
+    pub(crate) loses_packets: bool,
+    pub(crate) tunnel: Tunnel,
     /// The number of finished tests of connections.
     pub(crate) tests: u64,
     /// `true` if another test is wanted.
@@ -78,8 +80,8 @@ pub(crate) struct Route {
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     pub(crate) routes: BTreeMap<Arc<str>, Route>,
-    /// The routes that no task tests yet.
-    pub(crate) new: Vec<Arc<str>>,
+    /// The routes that no task tests yet, each with the packets for its tunnel.
+    pub(crate) new: Vec<(Arc<str>, mpsc::Receiver<Vec<u8>>)>,
     /// The tunnels that members have opened, which also carry the responses.
     pub(crate) returns: BTreeMap<SocketAddr, Tunnel>,
 }
@@ -108,10 +110,12 @@ impl Routes {
             if table.routes.len() >= MAX_ROUTES {
                 return false;
             }
+            let (tunnel, packets) = mpsc::channel(MAX_QUEUED);
             let route = Route {
                 address: member.address(),
                 connections: Connections::Direct,
-                tunnel: None,
+                loses_packets: false,
+                tunnel,
                 tests: 0,
                 is_doubted: true,
                 used,
@@ -119,7 +123,7 @@ impl Routes {
                 confirmed: None,
             };
             table.routes.insert(member.name().into(), route);
-            table.new.push(member.name().into());
+            table.new.push((member.name().into(), packets));
             true
         });
     }
@@ -151,12 +155,18 @@ impl Routes {
             .collect()
     }
 
+    /// Sends a copy of a packet on a stream without waiting for a test, because no later copy may follow.
+    pub(crate) fn insist(&self, member: &Member, body: &[u8]) {
+        self.doubt(member);
+        self.read(member.name(), |route| drop(route.tunnel.try_send(body.to_vec())));
+    }
+
     /// Sends a copy of a packet on a stream, if packets to this address are lost.
     pub(crate) fn copy(&self, to: SocketAddr, body: &[u8]) {
         let table = self.table.borrow();
-        let mut own = table.routes.values().filter(|route| route.address == to);
-        let own = own
-            .find_map(|it| it.tunnel.as_ref().filter(|_| it.connections != Connections::Blocked));
+        let is_used = |it: &&Route| it.loses_packets && it.connections != Connections::Blocked;
+        let own = table.routes.values().filter(is_used).find(|route| route.address == to);
+        let own = own.map(|route| &route.tunnel);
         if let Some(tunnel) = own.or_else(|| table.returns.get(&to)) {
             // A full queue loses the packet, as a network would.
             let _ = tunnel.try_send(body.to_vec());

@@ -144,6 +144,19 @@ fn a_session_that_was_idle_when_its_link_broke_loses_no_call() {
 }
 
 #[test]
+fn the_first_broadcast_crosses_a_broken_link() {
+    for_seeds(0..4, |world| async move {
+        let hosts = start(&world, 5, |it| it).await;
+        let how = if world.seed() % 2 == 0 { Cut::Partition } else { Cut::Packets };
+        let (from, to, payload) = (&hosts[3], &hosts[4], b"hello".to_vec());
+        let (_outage, sent) = (world.outage([from], [to], how), payload.clone());
+        from.run(async move |it| it.node.broadcast(sent).await).await.unwrap();
+        let has_arrived = || to.is(|it| it.received.borrow().contains(&payload));
+        prompt("a broadcast", world.until("it has arrived", has_arrived)).await;
+    });
+}
+
+#[test]
 fn a_relay_hides_nothing_from_tests_of_the_network() {
     for_seeds(0..1, |world| async move {
         let hosts = start(&world, 3, |it| it).await;

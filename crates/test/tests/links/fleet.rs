@@ -30,7 +30,7 @@ pub(crate) struct Program {
     store: Store,
     serf: Serf,
     /// The payloads of all requests, messages and events. None may arrive twice.
-    received: Rc<RefCell<BTreeSet<Vec<u8>>>>,
+    pub(crate) received: Rc<RefCell<BTreeSet<Vec<u8>>>>,
 }
 
 pub(crate) type Server = Host<Program>;

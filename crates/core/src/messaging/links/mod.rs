@@ -14,7 +14,7 @@ use self::trials::Search;
 use super::Messaging;
 use crate::history::member::Member;
 use crate::host::runtime::{JoinSet, sleep, timeout};
-use crate::streams::routes::{BrokenLink, Connections, DIALECT, PATIENCE, Route, Routes, Tunnel};
+use crate::streams::routes::{BrokenLink, Connections, DIALECT, PATIENCE, Route, Routes};
 
 const TARGET: &str = "mingle::links";
 
@@ -40,8 +40,8 @@ pub(crate) async fn run(messaging: Arc<Messaging>) {
             _ = changes.wait_for(|table| !table.new.is_empty()) => {}
         }
         table.send_if_modified(|table| {
-            for name in table.new.drain(..) {
-                tasks.spawn(keep(Arc::clone(&messaging), name, Arc::clone(&turns)));
+            for (name, packets) in table.new.drain(..) {
+                tasks.spawn(keep(Arc::clone(&messaging), name, packets, Arc::clone(&turns)));
             }
             false
         });
@@ -49,9 +49,13 @@ pub(crate) async fn run(messaging: Arc<Messaging>) {
 }
 
 /// Keeps the route to a member until its link works, and then removes the route.
-async fn keep(messaging: Arc<Messaging>, name: Arc<str>, turns: Arc<Semaphore>) {
-    let (tunnel, packets) = mpsc::channel(tunnel::MAX_QUEUED);
-    let link = Link { messaging: &messaging, name: &name, tunnel };
+async fn keep(
+    messaging: Arc<Messaging>,
+    name: Arc<str>,
+    packets: mpsc::Receiver<Vec<u8>>,
+    turns: Arc<Semaphore>,
+) {
+    let link = Link { messaging: &messaging, name: &name };
     tokio::select! {
         () = link.watch(&turns) => {}
         () = tunnel::dial(&messaging, &name, packets) => {}
@@ -65,7 +69,6 @@ async fn keep(messaging: Arc<Messaging>, name: Arc<str>, turns: Arc<Semaphore>) 
 struct Link<'l> {
     messaging: &'l Arc<Messaging>,
     name: &'l Arc<str>,
-    tunnel: Tunnel,
 }
 
 impl Link<'_> {
@@ -135,11 +138,13 @@ impl Link<'_> {
         };
         let packets = async {
             let are_lost = !echoes::pass(self.messaging, name).await;
-            routes.change(name, |route| route.tunnel = are_lost.then(|| self.tunnel.clone()));
-            if are_lost {
-                // An empty packet keeps the tunnel open for a member that can't connect to this node.
-                let _ = self.tunnel.try_send(Vec::new());
-            }
+            routes.change(name, |route| {
+                route.loses_packets = are_lost;
+                if are_lost {
+                    // An empty packet keeps the tunnel open for a member that can't connect to this node.
+                    let _ = route.tunnel.try_send(Vec::new());
+                }
+            });
             are_lost
         };
         let (connections, loses_packets) = tokio::join!(streams, packets);

@@ -16,10 +16,8 @@ use crate::messaging::Messaging;
 use crate::messaging::record_streams::dialing;
 use crate::messaging::record_streams::records::Records;
 use crate::stats::Tally;
-use crate::streams::routes::{Connections, PATIENCE, Route};
+use crate::streams::routes::{Connections, MAX_QUEUED, PATIENCE, Route};
 
-/// The most packets that wait for a tunnel.
-pub(super) const MAX_QUEUED: usize = 64;
 /// The time without a packet from the other end after which a tunnel closes.
 const IDLE: Duration = Duration::from_secs(30);
 
