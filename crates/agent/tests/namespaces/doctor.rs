@@ -52,7 +52,7 @@ fn a_member_that_reaches_no_voter_does_not_blame_the_council() {
 
 #[test]
 fn voters_that_are_alive_but_elect_no_leader() {
-    run("others; start c; whole; mingle council init a b c; is_well
+    run("export MINGLE_RELAY=false; others; start c; whole; mingle council init a b c; is_well
          lose ip saddr 127.0.0.1-127.0.0.3 ip daddr 127.0.0.1-127.0.0.3 meta l4proto tcp
          until_it 'at b doctor --local' '^critical council_without_majority: a, b, c$'");
 }
