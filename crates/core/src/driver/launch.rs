@@ -96,7 +96,8 @@ pub(crate) fn launch<H: Hooks>(
         interval: launch.retry_interval,
         local_addresses: LocalAddresses::new(shared.published.local_addr, &local),
     };
-    let helpers = seeds.start(node.config().rules.reconnects, sender.downgrade());
+    let mut helpers = seeds.start(node.config().rules.reconnects, sender.downgrade());
+    helpers.spawn(hooks.run());
     let start = |plan| Recorder::start(plan, &shared.published.name, &clock, Arc::clone(&shared));
     // Boxed, because a task reserves memory for its arguments in addition to its variables.
     let driver = Box::new(Driver {

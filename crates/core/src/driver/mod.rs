@@ -162,7 +162,6 @@ impl Driver {
         remembered: Vec<(String, Entry)>,
         on_end: OnEnd,
     ) {
-        self.helpers.spawn(self.hooks.run());
         self.request_neighbours();
         self.recall_departures();
         if let Some(released) = hold {

@@ -96,7 +96,7 @@ impl Link<'_> {
             let is_same =
                 std::mem::replace(&mut last, fault.clone()) == fault && !search.is_recovering();
             if is_same || fault.is_none() {
-                self.confirm(fault.clone());
+                self.confirm(fault.as_ref());
             }
             pause = if is_same { 2 * pause } else { 2 * PATIENCE };
             pause = pause.min(LONGEST_PAUSE);
@@ -161,13 +161,13 @@ impl Link<'_> {
         });
     }
 
-    fn confirm(&self, fault: Option<BrokenLink>) {
-        let relay = |fault: &Option<BrokenLink>| fault.as_ref()?.connections.relay().cloned();
+    fn confirm(&self, fault: Option<&BrokenLink>) {
+        let relay = |fault: Option<&BrokenLink>| fault?.connections.relay().cloned();
         let (member, mut before) = (&**self.name, None);
         self.routes().change(member, |route| {
-            before = relay(&std::mem::replace(&mut route.confirmed, fault.clone()));
+            before = relay(std::mem::replace(&mut route.confirmed, fault.cloned()).as_ref());
         });
-        match relay(&fault) {
+        match relay(fault) {
             same if same == before => {}
             Some(relay) => info!(
                 target: TARGET,
@@ -175,7 +175,7 @@ impl Link<'_> {
                 "direct connections to this member fail, so another member relays them; check the network between"
             ),
             None => {
-                info!(target: TARGET, member, "connections to this member are no longer relayed")
+                info!(target: TARGET, member, "connections to this member are no longer relayed");
             }
         }
     }
