@@ -286,7 +286,7 @@ fn a_complete_shutdown_has_delivered_the_last_state_also_to_a_slow_watch() {
 fn a_shutdown_names_a_reader_that_lacks_the_last_state() {
     for_seeds(0..3, |world| async move {
         let hosts = cluster(&world, 3, Config::wan).await;
-        world.cut(&hosts[1], &hosts[0]).await;
+        let _outage = world.outage(&hosts[1..], [&hosts[0]], mingle_test::Cut::OneWay);
         set(&hosts[1], "k", "last").await;
         let began = world.elapsed();
         let report = hosts[1].run(async |it| it.node.shutdown(60 * SECOND).await).await;

@@ -26,7 +26,7 @@ fn picks_and_balancers_avoid_unreachable_members_while_half_remain() {
         for server in servers {
             server
                 .run(async |it| {
-                    it.services.offer(Service::new("web", 80), Status::Passing).unwrap()
+                    it.services.offer(Service::new("web", 80), Status::Passing).unwrap();
                 })
                 .await;
         }
