@@ -337,7 +337,7 @@ impl Council {
         let working = greetings.iter().filter(|(_, condition)| condition.is_ok());
         let disks: JoinSet<_> =
             working.map(|(name, _)| slow_disk(Arc::clone(node), name.clone())).collect();
-        for (name, condition) in greetings {
+        for (name, mut condition) in greetings {
             if condition.as_ref().is_ok_and(|condition| condition.leads)
                 && let Ok((held, rest)) = NextPage::first(node, roster.council, &name).fetch().await
                 && let Ok(jobs) = self.jobs(roster.council, &name).await
@@ -345,6 +345,12 @@ impl Council {
                 status.runs = jobs.iter().map(|job| job.last.clone()).collect();
                 status.jobs = jobs;
                 (status.leader, status.held, next) = (Some(name.clone()), held, rest);
+            } else if condition.as_ref().is_ok_and(|it| it.leads) && node.is_blocked(&name) {
+                // The greeting has used an old connection. The search lets the other voters know.
+                condition = Err(Problem::Unreachable(
+                    "it leads, but accepts no new connections".to_owned(),
+                ));
+                node.locator.search();
             }
             status.voters.push(VoterStatus { name, problem: condition.err(), slow_disk: None });
         }

@@ -17,6 +17,8 @@ use crate::roster::{Roster, names};
 pub(crate) const DECISION: Duration = Duration::from_secs(10);
 /// The time without an answer from a majority after which a call fails on a LAN.
 const PATIENCE: Duration = Duration::from_millis(840);
+/// The same if a silent voter has a relay, which may have failed and is then replaced.
+const NEW_RELAY: Duration = Duration::from_secs(5);
 
 /// Checks the limits of a command. Both the client and the leader do.
 pub(crate) fn check(command: &Command) -> Result<(), Error> {
@@ -189,7 +191,7 @@ async fn watch_quorum(node: &Node) -> Error {
         let has_changed = version.replace(roster.version).is_some_and(|old| old != roster.version);
         if has_changed || 2 * missing.len() < roster.voters.len() {
             (since, silence) = (Instant::now(), Duration::ZERO);
-        } else if silence >= PATIENCE {
+        } else if silence >= PATIENCE && !(silence < NEW_RELAY && node.is_any_relayed(&missing)) {
             let (unable, silent): (Vec<_>, Vec<_>) =
                 missing.iter().partition(|name| node.locator.is_unable(name));
             let is_late = silence >= PATIENCE + node.cluster.allowance(silent);

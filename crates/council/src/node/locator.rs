@@ -1,6 +1,6 @@
 //! Finds the leader. All calls of a node share one search, which only runs while one needs it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub(crate) struct Locator {
 
 impl Locator {
     /// Requests a round of the search.
-    pub(super) fn search(&self) {
+    pub(crate) fn search(&self) {
         self.wanted.notify_one();
     }
 
@@ -68,6 +68,8 @@ impl Locator {
     pub(crate) async fn run(&self, node: &Arc<Node>) {
         let (mut greetings, mut asked, mut due) = (JoinSet::new(), BTreeMap::new(), Instant::now());
         let (mut complaints, mut next_complaint) = (JoinSet::new(), Instant::now());
+        // The voters whose last greeting has failed.
+        let mut failed = BTreeSet::<String>::new();
         loop {
             let wanted = async move {
                 sleep_until(due).await;
@@ -79,9 +81,10 @@ impl Locator {
                     let voters = node.rosters.current().map(|it| it.voters).unwrap_or_default();
                     lock(&self.answered).retain(|name, _| voters.values().any(|it| it == name));
                     lock(&self.unable).retain(|name, _| voters.values().any(|it| it == name));
-                    if self.leader.borrow().is_none() && due >= next_complaint {
-                        next_complaint = due + COMPLAINT_PAUSE;
-                        complaints = complain(node, &names(&voters));
+                    failed.retain(|name| voters.values().any(|it| it == name));
+                    if complaints.is_empty() && due >= next_complaint {
+                        complaints = self.complain(node, &names(&voters), &failed);
+                        next_complaint = due + COMPLAINT_PAUSE * u32::from(!complaints.is_empty());
                     }
                     for (id, name) in voters {
                         asked.entry(name.clone()).or_insert_with(|| {
@@ -96,7 +99,11 @@ impl Locator {
                     if is_prompt && condition.is_err() {
                         lock(&self.unable).insert(name.clone(), Instant::now());
                     }
-                    let Ok(condition) = condition else { continue };
+                    let Ok(condition) = condition else {
+                        failed.insert(name);
+                        continue;
+                    };
+                    failed.remove(&name);
                     lock(&self.answered).insert(name.clone(), Instant::now());
                     if condition.leads {
                         self.leader.send_if_modified(|leader| leader.replace(name) != *leader);
@@ -105,18 +112,29 @@ impl Locator {
             }
         }
     }
-}
 
-/// Names the voters that this node can't connect to, one of which may lead. The others would not notice
-/// a firewall that spares their open connections.
-fn complain(node: &Arc<Node>, voters: &[String]) -> JoinSet<()> {
-    let (blocked, others): (Vec<_>, Vec<_>) = voters.iter().partition(|it| node.is_blocked(it));
-    let mut requests = JoinSet::new();
-    for to in others.into_iter().filter(|voter| !node.lacks(voter, 5)) {
-        for &voter in &blocked {
-            let (node, to, request) = (Arc::clone(node), to.clone(), Request::Doubt(voter.clone()));
-            requests.spawn(async move { drop(node.request(&to, request, HELLO).await) });
+    /// Names the voters that this node can't reach, one of which may lead. The others would not notice a
+    /// firewall that spares their open connections.
+    fn complain(
+        &self,
+        node: &Arc<Node>,
+        voters: &[String],
+        failed: &BTreeSet<String>,
+    ) -> JoinSet<()> {
+        let lacks_leader = self.leader.borrow().is_none();
+        let is_live = |name: &str| node.cluster.member(name).is_some_and(|it| it.state.is_live());
+        let is_doubtful =
+            |it: &&String| node.is_blocked(it) || (lacks_leader && failed.contains(*it));
+        let (doubtful, others): (Vec<_>, Vec<_>) =
+            voters.iter().filter(|it| is_live(it)).partition(is_doubtful);
+        let mut requests = JoinSet::new();
+        for to in others.into_iter().filter(|voter| !node.lacks(voter, 5)) {
+            for &voter in &doubtful {
+                let (node, to, request) =
+                    (Arc::clone(node), to.clone(), Request::Doubt(voter.clone()));
+                requests.spawn(async move { drop(node.request(&to, request, HELLO).await) });
+            }
         }
+        requests
     }
-    requests
 }

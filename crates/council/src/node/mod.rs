@@ -169,6 +169,13 @@ impl Node {
         links.iter().any(|it| *it.member == *member && it.connections == Connections::Blocked)
     }
 
+    fn is_any_relayed(&self, members: &[String]) -> bool {
+        self.cluster.broken_links().iter().any(|link| {
+            matches!(link.connections, Connections::Relayed(_))
+                && members.iter().any(|name| **name == *link.member)
+        })
+    }
+
     /// Asks the voter with this id and name for its condition.
     pub(crate) async fn hello(self: Arc<Self>, id: u64, name: String) -> Greeting {
         let condition = match self.request(&name, Request::Hello, HELLO).await {

@@ -157,6 +157,21 @@ fn the_first_broadcast_crosses_a_broken_link() {
 }
 
 #[test]
+fn a_lock_request_waits_for_the_successor_of_a_relay_that_was_a_voter() {
+    for_seeds(0..3, |world| async move {
+        let mut hosts = start(&world, 4, |it| it).await;
+        bootstrap(&world, &mut hosts, 3).await;
+        let (boss, client) = (&hosts[0], &hosts[3]);
+        let _outage = world.outage([boss], [client], Cut::Partition);
+        await_route(client, boss).await;
+        world.until("it is reported", || way(client, boss).is_some()).await;
+        let Some(Connections::Relayed(relay)) = way(client, boss) else { panic!() };
+        hosts.iter().find(|host| host.name() == *relay).unwrap().kill().await;
+        drop(prompt("a lock", lock(client)).await.unwrap());
+    });
+}
+
+#[test]
 fn a_relay_hides_nothing_from_tests_of_the_network() {
     for_seeds(0..1, |world| async move {
         let hosts = start(&world, 3, |it| it).await;

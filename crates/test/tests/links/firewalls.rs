@@ -20,7 +20,8 @@ fn a_leader_that_accepts_no_connections_hands_over() {
         let _outage = world.outage(&hosts[1..], [&hosts[0]], Cut::Connections);
         let began = world.elapsed();
         drop(lock(&hosts[4]).await.unwrap());
-        world.note(&format!("the handover took {:?}", world.elapsed() - began));
+        // A holder that restarts must renew within four fifths of the default TTL.
+        assert!(world.elapsed() - began < 8 * SECOND, "it took {:?}", world.elapsed() - began);
         let successor = leader(&hosts);
         assert_ne!(successor, Some(0));
 
