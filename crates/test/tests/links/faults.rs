@@ -76,7 +76,12 @@ fn a_lock_outlasts_a_link_that_flaps_or_loses_most_traffic() {
         for _ in 0..12 {
             let outage = world.outage([boss, client], [boss, client], how);
             world.sleep(pause()).await;
-            await_route(client, boss).await;
+            if how == Cut::Partition {
+                await_route(client, boss).await;
+            } else {
+                // Retransmissions look like distance, which lengthens all waits.
+                while request(client, boss).await.is_err() {}
+            }
             drop(outage);
             world.sleep(pause()).await;
         }
