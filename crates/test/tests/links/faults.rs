@@ -177,23 +177,6 @@ fn a_lock_request_waits_for_the_successor_of_a_relay_that_was_a_voter() {
 }
 
 #[test]
-fn a_call_that_waits_for_its_handler_ends_soon_after_its_link_breaks() {
-    for_seeds(0..2, |world| async move {
-        let hosts = start(&world, 8, |it| it).await;
-        let (from, to) = (&hosts[3], &hosts[4]);
-        let _unread = to.run(async |it| it.node.raw("slow").requests()).await;
-        let call = from.run(async |it| it.node.raw("slow").request("host-4", "").await);
-        let cut = async {
-            world.sleep(2 * SECOND).await;
-            (world.outage([from], [to], Cut::Streams), world.elapsed())
-        };
-        let (result, (_outage, began)) = tokio::join!(call, cut);
-        assert!(matches!(result, Err(CallError::Unclear { .. })), "{result:?}");
-        assert!(world.elapsed() - began < PROMPT, "{:?}", world.elapsed() - began);
-    });
-}
-
-#[test]
 fn a_relay_hides_nothing_from_tests_of_the_network() {
     for_seeds(0..1, |world| async move {
         let hosts = start(&world, 3, |it| it).await;

@@ -456,8 +456,6 @@ impl Session {
 pub(super) const IDLE: Duration = Duration::from_secs(30);
 /// The silence after which a call waits for a ping.
 const STALE: Duration = Duration::from_secs(3);
-/// The pause between pings while calls wait. The link can break after their requests have arrived.
-const RECHECK: Duration = Duration::from_secs(1);
 /// The most records to write and to read before other tasks have their turn.
 const ROUNDS: usize = 32;
 
@@ -515,20 +513,11 @@ struct Running<'s> {
     watchdog: Watchdog,
     /// The time of the last call.
     used: Instant,
-    /// `true` if a call after a long silence waits for a ping, and if pings continue while calls wait.
+    /// `true` if a call after a long silence waits for a ping.
     is_checked: bool,
 }
 
 impl Running<'_> {
-    /// Returns `true` if the session has stalled.
-    fn doubt_if_stalled(&self) -> bool {
-        let is_stalled = self.session.is_stalled();
-        if let Some(member) = self.shared.published.live_member(self.name).filter(|_| is_stalled) {
-            self.shared.traffic.routes.doubt(&member);
-        }
-        is_stalled
-    }
-
     /// Sends and receives as much as is possible now. Ready when the session has ended.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Cut> {
         for _ in 0..ROUNDS {
@@ -561,16 +550,14 @@ impl Running<'_> {
                 Poll::Pending if sent.is_full() => {}
                 Poll::Pending => {
                     let due = work.due.unwrap_or(self.used + IDLE);
-                    let recheck = work.due.filter(|_| self.is_checked).map(|_| self.used + RECHECK);
-                    let due = self.watchdog.due().or(recheck).map_or(due, |alarm| alarm.min(due));
+                    let due = self.watchdog.due().map_or(due, |alarm| alarm.min(due));
                     ready!(self.timer.poll_until(context, self.shared, Some(due)));
                     if let Some(alarm) = self.watchdog.poll(now) {
                         session.on_alarm(alarm, now);
-                        self.doubt_if_stalled();
-                    } else if self.watchdog.due().is_none() && recheck.is_some_and(|at| now >= at) {
-                        self.used = now;
-                        if !self.doubt_if_stalled() {
-                            session.on_alarm(Alarm::Ping, now);
+                        if alarm == Alarm::Stall
+                            && let Some(member) = self.shared.published.live_member(self.name)
+                        {
+                            self.shared.traffic.routes.doubt(&member);
                         }
                     } else if now >= self.used + IDLE && session.close_if_unused() {
                         return Poll::Ready(Cut::Idle);
