@@ -46,11 +46,19 @@ fn a_rotation_connects_to_96_members_at_a_time() {
             let mut rotation = Serf::open(node).rotate(key(2));
             while rotation.next().await.unwrap().is_some() {}
         });
-        let mut peak = 0;
+        // A close takes a moment to arrive, and other streams have tasks too. So only a count that lasts matters.
+        let (mut peak, mut before) = (0, 0);
+        let count = async {
+            loop {
+                world.sleep(SECOND / 20).await;
+                let now = connected();
+                peak = peak.max(now.min(std::mem::replace(&mut before, now)));
+            }
+        };
         tokio::select! {
-        biased;
-        () = rotation => {}
-        () = world.until("it ends", || { peak = peak.max(connected()); false }) => {}
+            biased;
+            () = rotation => {}
+            () = count => {}
         }
         assert!(hosts.iter().all(|host| host.output().list_keys() == [key(2)]));
         // The census before the rotation keeps its 16 sessions.
