@@ -549,6 +549,9 @@ impl Running<'_> {
                 Poll::Ready(Err(Ended)) => return Poll::Ready(Cut::Disconnected),
                 Poll::Pending if sent.is_full() => {}
                 Poll::Pending => {
+                    // Urgent calls have short time limits of their own.
+                    let has_calls = work.due.is_some() && session.priority == Priority::Normal;
+                    self.watchdog.expect(has_calls, now);
                     let due = work.due.unwrap_or(self.used + IDLE);
                     let due = self.watchdog.due().map_or(due, |alarm| alarm.min(due));
                     ready!(self.timer.poll_until(context, self.shared, Some(due)));

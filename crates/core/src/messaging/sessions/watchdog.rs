@@ -8,6 +8,8 @@ use mingle_proto::Instant;
 
 /// The silence before a ping, and again after it, besides the round trips.
 const PATIENCE: Duration = Duration::from_millis(250);
+/// The pause between pings while the member works on calls, in units of the patience.
+const RECHECK: u32 = 4;
 
 pub(super) struct Watchdog {
     opening: Duration,
@@ -18,6 +20,8 @@ pub(super) struct Watchdog {
 #[derive(Clone, Copy)]
 enum State {
     Answered,
+    /// The member has responded, but not to all calls. It gets another ping at this time.
+    Working(Instant),
     Waiting(Instant, Alarm),
     Stalled,
 }
@@ -44,9 +48,18 @@ impl Watchdog {
     }
 
     pub(super) fn sent(&mut self, now: Instant) {
-        if matches!(self.state, State::Answered) {
+        if matches!(self.state, State::Answered | State::Working(_)) {
             self.state = State::Waiting(now + self.patience, Alarm::Ping);
         }
+    }
+
+    /// Notes whether calls await their responses. The link can break after their requests have arrived.
+    pub(super) fn expect(&mut self, has_calls: bool, now: Instant) {
+        self.state = match (self.state, has_calls) {
+            (State::Answered, true) => State::Working(now + RECHECK * self.patience),
+            (State::Working(_), false) => State::Answered,
+            (state, _) => state,
+        };
     }
 
     pub(super) const fn received(&mut self) {
@@ -54,11 +67,15 @@ impl Watchdog {
     }
 
     pub(super) const fn due(&self) -> Option<Instant> {
-        if let State::Waiting(due, _) = self.state { Some(due) } else { None }
+        if let State::Waiting(due, _) | State::Working(due) = self.state { Some(due) } else { None }
     }
 
     pub(super) fn poll(&mut self, now: Instant) -> Option<Alarm> {
-        let State::Waiting(due, alarm) = self.state else { return None };
+        let (due, alarm) = match self.state {
+            State::Working(due) => (due, Alarm::Ping),
+            State::Waiting(due, alarm) => (due, alarm),
+            State::Answered | State::Stalled => return None,
+        };
         self.state = match alarm {
             _ if now < due => return None,
             Alarm::Ping => State::Waiting(now + self.patience, Alarm::Stall),
