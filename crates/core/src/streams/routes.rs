@@ -20,6 +20,8 @@ pub(crate) const DIALECT: u8 = 5;
 pub(crate) const PATIENCE: Duration = Duration::from_millis(250);
 /// The most links in doubt. Other members are only dialled directly.
 const MAX_ROUTES: usize = 256;
+/// The pause between new routes while this node lacks CPU time.
+const STARVED_PAUSE: Duration = Duration::from_secs(2);
 /// The most packets that wait for a tunnel.
 pub(crate) const MAX_QUEUED: usize = 64;
 
@@ -84,6 +86,8 @@ pub(crate) struct Table {
     pub(crate) new: Vec<(Arc<str>, mpsc::Receiver<Vec<u8>>)>,
     /// The tunnels that members have opened, which also carry the responses.
     pub(crate) returns: BTreeMap<SocketAddr, Tunnel>,
+    /// The time at which the newest route began.
+    added: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -91,14 +95,14 @@ pub(crate) struct Routes {
     pub(crate) table: watch::Sender<Table>,
     /// The members that neither packets nor connections reach directly.
     pub(crate) unreachable: watch::Sender<BTreeSet<Arc<str>>>,
-    /// `true` while this node lacks CPU time. All members then look slow, and tests would add to the load.
+    /// `true` while this node lacks CPU time. All members then look slow, and many tests would add to the load.
     pub(crate) is_starved: AtomicBool,
 }
 
 impl Routes {
     /// Requests a test of the link to a member.
     pub(crate) fn doubt(&self, member: &Member) {
-        if member.versions().dialect() < Some(DIALECT) || self.is_starved.load(Relaxed) {
+        if member.versions().dialect() < Some(DIALECT) {
             return;
         }
         self.table.send_if_modified(|table| {
@@ -107,9 +111,11 @@ impl Routes {
                 route.used = used;
                 return !std::mem::replace(&mut route.is_doubted, true);
             }
-            if table.routes.len() >= MAX_ROUTES {
+            let is_early = table.added.is_some_and(|added| used < added + STARVED_PAUSE);
+            if table.routes.len() >= MAX_ROUTES || (is_early && self.is_starved.load(Relaxed)) {
                 return false;
             }
+            table.added = Some(used);
             let (tunnel, packets) = mpsc::channel(MAX_QUEUED);
             let route = Route {
                 address: member.address(),

@@ -3,6 +3,8 @@
 use mingle::monitoring::{Connections, Path, Paths};
 use mingle::{Builder, CallError, Target};
 use mingle_test::{Cut, World, for_seeds};
+use tokio::task::spawn_local;
+use tokio::time::sleep;
 
 use crate::fleet::{
     PROMPT, SECOND, Server, await_route, bootstrap, check_everybody, check_leave, check_pair,
@@ -173,6 +175,63 @@ fn a_lock_request_waits_for_the_successor_of_a_relay_that_was_a_voter() {
         let Some(Connections::Relayed(relay)) = way(client, boss) else { panic!() };
         hosts.iter().find(|host| host.name() == *relay).unwrap().kill().await;
         drop(prompt("a lock", lock(client)).await.unwrap());
+    });
+}
+
+#[test]
+fn a_call_that_waits_for_its_handler_ends_soon_after_its_link_breaks() {
+    for_seeds(0..2, |world| async move {
+        let hosts = start(&world, 8, |it| it).await;
+        let (from, to) = (&hosts[3], &hosts[4]);
+        let _unread = to.run(async |it| it.node.raw("slow").requests()).await;
+        let call = from.run(async |it| it.node.raw("slow").request("host-4", "").await);
+        let cut = async {
+            world.sleep(3 * SECOND).await;
+            (world.outage([from], [to], Cut::Streams), world.elapsed())
+        };
+        let (result, (_outage, began)) = tokio::join!(call, cut);
+        assert!(matches!(result, Err(CallError::Unclear { .. })), "{result:?}");
+        assert!(world.elapsed() - began < PROMPT, "{:?}", world.elapsed() - began);
+    });
+}
+
+#[test]
+fn a_caller_that_lacks_cpu_time_finds_a_relay() {
+    for_seeds(0..4, |world| async move {
+        let hosts = start(&world, 5, |it| it).await;
+        let (from, to) = (&hosts[3], &hosts[4]);
+        let stalling = from.clone();
+        spawn_local(async move {
+            loop {
+                stalling.pause().await;
+                sleep(SECOND * 6 / 10).await;
+                stalling.resume().await;
+                sleep(SECOND * 4 / 10).await;
+            }
+        });
+        world.sleep(20 * SECOND).await;
+        let is_starved =
+            async || from.run(async |it| it.node.stats().await.get("starved") == Some(1)).await;
+        assert!(is_starved().await);
+        let _outage = world.outage([from], [to], Cut::Partition);
+        prompt("a request", request(from, to)).await.unwrap();
+        assert!(is_starved().await);
+    });
+}
+
+#[test]
+fn a_relay_needs_no_disk() {
+    for_seeds(0..3, |world| async move {
+        let hosts = start(&world, 3, |it| it).await;
+        match world.seed() % 3 {
+            0 => hosts[0].disk().fill().await,
+            1 => hosts[0].disk().fail().await,
+            _ => hosts[0].disk().slow_down(30 * SECOND).await,
+        }
+        let _outage = world.outage([&hosts[1]], [&hosts[2]], Cut::Partition);
+        await_route(&hosts[1], &hosts[2]).await;
+        check_pair(&world, &hosts[1], &hosts[2]).await;
+        check_write(&hosts[1], 2).await;
     });
 }
 
