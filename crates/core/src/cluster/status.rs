@@ -1,7 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use mingle_wire::State;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -166,8 +167,23 @@ impl Cluster {
     pub fn refused(&self) -> Vec<Refused> {
         let mut refused = self.node.shared.traffic.refusals.recent();
         refused.extend(self.node.shared.traffic.packets.refused());
+        refused.retain(|it| !(it.is_key_mismatch() && self.may_have_late_messages(it.from)));
         refused.truncate(refusals::MAX_SOURCES);
         refused
+    }
+
+    /// Returns `true` if a host's messages may have waited for a broken link while their key was removed. A
+    /// member that still used the key would not stay alive.
+    fn may_have_late_messages(&self, host: IpAddr) -> bool {
+        let Shared { published, traffic, .. } = &*self.node.shared;
+        // The connection gives up within one such period, and the refusal is reported for another.
+        if traffic.sealer.last_removal().is_none_or(|at| at.elapsed() >= 2 * refusals::RECENT) {
+            return false;
+        }
+        let mut members = published.timeline.members();
+        members.retain(|it| it.address().ip() == host.to_canonical());
+        !members.is_empty()
+            && members.iter().all(|it| it.state == State::Alive && it.name() != published.name)
     }
 
     /// Returns the seeds whose last lookup has failed, each with the error.

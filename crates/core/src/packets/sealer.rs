@@ -1,5 +1,5 @@
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use mingle_wire::{Ciphers, Envelope, Key, KeyError, Keyring, Nonce};
 use tokio::sync::broadcast;
@@ -8,6 +8,7 @@ use tracing::warn;
 
 use crate::error::StartError;
 use crate::stats::Stats;
+use crate::sync::lock;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::sealer";
@@ -19,6 +20,7 @@ pub(crate) struct Sealer {
     /// The keys that leave the keyring. They stay in memory only until each receiver has taken them.
     /// The channel is made for the first receiver.
     removed: OnceLock<broadcast::Sender<Key>>,
+    last_removal: Mutex<Option<Instant>>,
 }
 
 /// The most removed keys that wait for a stream whose reader is not reading.
@@ -86,7 +88,8 @@ impl Sealer {
             Some(ciphers) => envelope.set_ciphers(ciphers)?,
         }
         let sealing = Sealing { envelope, sealed: Arc::default(), began: Instant::now() };
-        Ok(Self { current: RwLock::new(Arc::new(sealing)), removed: OnceLock::new() })
+        let (current, last_removal) = (RwLock::new(Arc::new(sealing)), Mutex::default());
+        Ok(Self { current, removed: OnceLock::new(), last_removal })
     }
 
     pub(crate) fn current(&self) -> Arc<Sealing> {
@@ -115,6 +118,7 @@ impl Sealer {
                 // A reader that sees the new keyring must also find the keys that it lacks.
                 let is_removed = |key: &&Key| new.envelope.keyring.iter().all(|it| it != *key);
                 for key in old.envelope.keyring.iter().filter(is_removed) {
+                    *lock(&self.last_removal) = Some(Instant::now());
                     // It fails if no stream is open.
                     let _ = self.removed.get().map(|removed| removed.send(key.clone()));
                 }
@@ -122,6 +126,10 @@ impl Sealer {
                 return Ok(());
             }
         }
+    }
+
+    pub(crate) fn last_removal(&self) -> Option<Instant> {
+        *lock(&self.last_removal)
     }
 
     /// Subscribes to the keys that are removed from now on.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mingle::serf::{KeyReport, Serf};
-use mingle::{Cluster, Item, Key, Keyring};
+use mingle::{Cluster, Item, Key, Keyring, State};
 use mingle_test::{Machine, for_seeds};
 
 use crate::SECOND;
@@ -94,5 +94,35 @@ fn messages_in_transit_outlast_rotations_on_a_lan() {
             () = rotate => {}
             () = publish => {}
         }
+    });
+}
+
+#[test]
+fn a_removed_key_is_reported_only_for_a_member_that_keeps_using_it() {
+    for_seeds(0..2, |world| async move {
+        let hosts = world.hosts(2, |host| program(host, Duration::ZERO));
+        world
+            .until("both know", || hosts.iter().all(|it| it.is(|it| it.members().len() == 2)))
+            .await;
+        let use_key = |byte| move |node: &Cluster| node.set_keyring(Keyring::new(vec![key(byte)]));
+        for host in &hosts {
+            use_key(2)(&host.output()).unwrap();
+        }
+        // The receiver can't tell this packet from one that has waited for a broken link.
+        hosts[1]
+            .run(async move |node| {
+                use_key(1)(node).unwrap();
+                node.send("host-0", "late").await.unwrap();
+                use_key(2)(node).unwrap();
+            })
+            .await;
+        world.sleep(SECOND).await;
+        assert_eq!(hosts[0].run(async |node| node.refused()).await, []);
+
+        use_key(1)(&hosts[1].output()).unwrap();
+        let has_failed = |node: &Cluster| node.member("host-1").unwrap().state != State::Alive;
+        world.until("it fails", || hosts[0].is(has_failed)).await;
+        let refused = hosts[0].run(async |node| node.refused()).await;
+        assert!(matches!(&refused[..], [only] if only.is_key_mismatch()), "{refused:?}");
     });
 }
