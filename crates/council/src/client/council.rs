@@ -339,7 +339,9 @@ impl Council {
             working.map(|(name, _)| slow_disk(Arc::clone(node), name.clone())).collect();
         for (name, mut condition) in greetings {
             if condition.as_ref().is_ok_and(|condition| condition.leads)
-                && let Ok((held, rest)) = NextPage::first(node, roster.council, &name).fetch().await
+                && let Some(Ok((held, rest))) = node
+                    .unless_blocked(&name, NextPage::first(node, roster.council, &name).fetch())
+                    .await
                 && let Ok(jobs) = self.jobs(roster.council, &name).await
             {
                 status.runs = jobs.iter().map(|job| job.last.clone()).collect();

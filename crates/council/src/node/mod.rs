@@ -169,6 +169,26 @@ impl Node {
         links.iter().any(|it| *it.member == *member && it.connections == Connections::Blocked)
     }
 
+    /// Returns `None` once a member is blocked. Work that needs a new connection would wait for its time limit.
+    pub(crate) async fn unless_blocked<T>(
+        &self,
+        member: &str,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let blocked = async {
+            // An open connection may still work.
+            sleep(HELLO).await;
+            while !self.is_blocked(member) {
+                sleep(locator::ROUND).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = work => Some(result),
+            () = blocked => None,
+        }
+    }
+
     fn is_any_relayed(&self, members: &[String]) -> bool {
         self.cluster.broken_links().iter().any(|link| {
             matches!(link.connections, Connections::Relayed(_))

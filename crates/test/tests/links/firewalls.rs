@@ -35,6 +35,20 @@ fn a_leader_that_accepts_no_connections_hands_over() {
 }
 
 #[test]
+fn the_status_does_not_wait_for_such_a_leader() {
+    for_seeds(0..3, |world| async move {
+        let mut hosts = start(&world, 4, |it| it).await;
+        bootstrap(&world, &mut hosts, 3).await;
+        // The lock keeps a connection open, on which the leader still responds to a greeting.
+        let _held = lock(&hosts[3]).await.unwrap();
+        let _outage = world.outage(&hosts[1..], [&hosts[0]], Cut::Connections);
+        let status = prompt("the status", hosts[3].run(async |it| it.council.status().await)).await;
+        let failing = status.unwrap().voters.into_iter().filter(|it| it.problem.is_some());
+        assert_eq!(Vec::from_iter(failing.map(|it| it.name)), [hosts[0].name()]);
+    });
+}
+
+#[test]
 fn a_new_member_does_not_wait_for_the_state_of_such_a_member() {
     for_seeds(0..3, |world| async move {
         let hosts = start(&world, 3, |it| it).await;
