@@ -253,8 +253,8 @@ fn quorum_loss(client: &Client) -> Result<(bool, Option<String>), Failure> {
 }
 
 fn check_leader(view: &CouncilView) -> Result<(), Failure> {
-    let sentence = "this agent can't reach a council leader with quorum, so locks are unavailable; restart \
-         the missing voters, or see \"mingle council recover --help\"";
+    let sentence = "this agent can't reach a council leader with quorum, so locks are unavailable; run \
+         \"mingle doctor\" to find out whether voters have failed or only links are broken";
     view.leader.as_ref().map(drop).ok_or_else(|| Failure::Failed(sentence.to_owned()))
 }
 

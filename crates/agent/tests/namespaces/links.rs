@@ -6,14 +6,16 @@ use super::{UNTIL, in_own_network};
 const CLUSTER: &str = r#"
 mount -t tmpfs -o mode=700 none /mnt; mount -t tmpfs none /dev/shm; cd /mnt
 openssl req -x509 -newkey ed25519 -noenc -subj /CN=ca -keyout ca.key -out ca.pem 2>/dev/null
+KEY=$(mingle keygen)
 at() { name=$1; shift; MINGLE_HTTP=unix:$name.sock mingle "$@"; }
 start() {
   name=$1; shift; tls=
   openssl req -x509 -newkey ed25519 -noenc -subj /CN=$name -keyout $name.key -out $name.pem \
     -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:$name -CA ca.pem -CAkey ca.key 2>/dev/null
   [ $TRANSPORT = udp ] || tls="--tls-ca ca.pem --tls-cert $name.pem --tls-key $name.key"
+  (umask 77; echo "[\"$KEY\"]" >$name.keys)
   at $name agent --name $name --bind 127.0.1.$(echo $name | tr a-d 1-4) --state $name --transport $TRANSPORT \
-    --retry-join 127.0.1.1:7946 --on 'query:who=echo here' $tls $FLAGS "$@" >/dev/null 2>$name.log &
+    --keyring-file $name.keys --retry-join 127.0.1.1:7946 --on 'query:who=echo here' $tls $FLAGS "$@" >/dev/null 2>$name.log &
 }
 start a --service web:80,check=none; start b --service web:80,check=none; start c
 start d --dns 127.0.0.1:8600 --on 'service:web=cat >backends'
@@ -48,7 +50,8 @@ fn check(transport: &str) {
              until_it 'grep -c 127.0.1.1 backends' '^0'
              at d reachability && exit 1
              at d doctor >found || grep link_relayed found
-             grep -E 'quorum|recover' found && exit 1";
+             grep -E 'quorum|recover' found && exit 1
+             until_it 'at d doctor | grep -c member_unreachable' '^0'";
         let reports = if is_total { reports } else { "" };
         let script = format!(
             "at a council init a; at a council add b; at a council add c
@@ -59,6 +62,7 @@ fn check(transport: &str) {
              for name in a d; do
                at $name lock new -- true; at $name event deploy; at $name kv put key value --held-by 4
              done
+             at d keys rotate
              {reports}
              touch done; wait $holder
              at d kv put last words; at d leave; until_it 'at a kv get last' words"
@@ -118,4 +122,16 @@ fn nothing_is_relayed_with_checked_names_or_without_the_setting() {
         );
         run(transport, flags, &script);
     }
+}
+
+#[test]
+fn an_unreachable_leader_is_not_mistaken_for_a_held_lock_or_a_lost_quorum() {
+    let script = format!(
+        "at a council init a; at a council add b; at a council add c; at d lock new -- true
+         lose '{A_TO_D} drop; {D_TO_A} drop;'
+         at d lock new --timeout 1s -- true && exit 1 || [ $? = 69 ]
+         at d council status >status 2>&1 && exit 1
+         grep 'mingle doctor' status; ! grep recover status"
+    );
+    run("udp", "--relay=false", &script);
 }

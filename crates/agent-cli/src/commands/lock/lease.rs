@@ -193,7 +193,13 @@ fn explain_timeout(client: &Client, path: &str, why: &str) -> Failure {
             held(format!("{why}, by {:?}", holder.member))
         }
         Err(failure @ Failure::Refused { status: 503, .. }) => failure,
-        Ok(_) | Err(_) => held(format!("{why}, or the council is too slow to respond")),
+        Ok(_) => held(format!("{why}, or the council is too slow to respond")),
+        Err(_) => Failure::Refused {
+            status: 503,
+            code: Some(Code::Undecided),
+            why: "the council has not responded within the timeout; run \"mingle doctor\""
+                .to_owned(),
+        },
     }
 }
 

@@ -43,7 +43,7 @@ const FAULTS: [(Path, Kind, &str, &str); 5] = [
     (
         Path::Silent,
         Kind::MemberUnreachable,
-        "Neither TCP nor UDP gets",
+        "Neither TCP nor UDP gets a response on the path",
         "Check that the agent is running and not paused. Then check firewalls and routes in both directions.",
     ),
     (

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures_util::future::join_all;
 use mingle::Config;
 use mingle::messaging::Call;
-use mingle::monitoring::Path;
+use mingle::monitoring::{Connections, Path};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -123,7 +123,15 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
         agent.inspect_files(),
         agent.council.check_disk()
     );
-    let paths = paths.into_iter().collect();
+    let mut paths = Tests::from_iter(paths);
+    // A member that responds through a relay is running, and the finding about the relay names the link.
+    for link in agent.cluster.broken_links() {
+        if matches!(link.connections, Connections::Relayed(_))
+            && paths.get(&*link.member) == Some(&Path::Silent)
+        {
+            paths.remove(&*link.member);
+        }
+    }
     agent.last_test.set(paths::findings(&[(agent.cluster.name(), &paths)]));
     let mut report = Report {
         findings: agent.findings(&agent.cluster.stats().await).await,
