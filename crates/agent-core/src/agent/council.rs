@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use futures_util::{Stream, stream};
+use mingle::Cluster;
 use mingle_council::{
-    Council, Error as CouncilError, Held, Holder, Lock, Locking, Name, NextPage, Renewal,
+    Council, Error as CouncilError, Held, Holder, Lock, Locking, Name, NextPage, Problem, Renewal,
     Selection, Status, Ticket, VoterStatus,
 };
+use tokio::time::timeout;
 
 use super::jobs::run_view;
 use crate::api::council::{
@@ -16,9 +18,27 @@ use crate::api::council::{
 use crate::error::{Code, Error};
 use crate::task::spawn;
 
+/// The time in which a relay is found on a LAN.
+const DETOUR: Duration = Duration::from_secs(2);
+
 /// Returns the voters, their leader, and the first page of the holders. [`pages`] fetches the rest.
-pub async fn status(council: &Council) -> Result<(CouncilView, Option<NextPage>), Error> {
-    let (Status { voters, leader, held, jobs, .. }, next) = council.status_in_pages().await?;
+pub async fn status(
+    cluster: &Cluster,
+    council: &Council,
+) -> Result<(CouncilView, Option<NextPage>), Error> {
+    let (mut status, mut next) = council.status_in_pages().await?;
+    let is_cut_off = |voter: &VoterStatus| {
+        matches!(voter.problem, Some(Problem::Unreachable(_)))
+            && cluster.member(&voter.name).is_some_and(|it| it.state.is_live())
+    };
+    // A greeting gives up before a relay is found. A read waits, and makes a blocked leader hand over.
+    if status.leader.is_none()
+        && status.voters.iter().any(is_cut_off)
+        && let Ok(Ok(_)) = timeout(DETOUR, council.holder(&Name::lock("-"))).await
+    {
+        (status, next) = council.status_in_pages().await?;
+    }
+    let Status { voters, leader, held, jobs, .. } = status;
     let voter = |it: VoterStatus| VoterView {
         name: it.name,
         problem: it.problem.map(|it| it.to_string()),

@@ -28,7 +28,7 @@ use crate::output::JsonList;
     responses((status = 200, description = "The council", body = CouncilView), Problems)
 ))]
 pub(super) async fn status(State(agent): AgentState) -> Result<Response, Error> {
-    let (view, next) = council::status(&agent.council).await?;
+    let (view, next) = council::status(&agent.cluster, &agent.council).await?;
     Ok(if next.is_some() { in_pages(view, council::pages(next)) } else { json(&view) })
 }
 

@@ -17,7 +17,8 @@ start() {
   at $name agent --name $name --bind 127.0.1.$(echo $name | tr a-d 1-4) --state $name --transport $TRANSPORT \
     --keyring-file $name.keys --retry-join 127.0.1.1:7946 --on 'query:who=echo here' $tls $FLAGS "$@" >/dev/null 2>$name.log &
 }
-start a --service web:80,check=none; start b --service web:80,check=none; start c
+start a --service web:80,check=none --on 'query:slow=echo run >>runs; sleep 60'
+start b --service web:80,check=none; start c
 start d --dns 127.0.0.1:8600 --on 'service:web=cat >backends'
 until_it 'at d info' 'members +4 alive'
 # An agent that can't connect from its own address tries the system's choice, which would pass the rules.
@@ -131,7 +132,28 @@ fn an_unreachable_leader_is_not_mistaken_for_a_held_lock_or_a_lost_quorum() {
          lose '{A_TO_D} drop; {D_TO_A} drop;'
          at d lock new --timeout 1s -- true && exit 1 || [ $? = 69 ]
          at d council status >status 2>&1 && exit 1
-         grep 'mingle doctor' status; ! grep recover status"
+         grep recover status && exit 1; grep 'mingle doctor' status
+         until_it 'at b doctor' 'from d to a[.] No relay is in use'"
     );
     run("udp", "--relay=false", &script);
+}
+
+#[test]
+fn the_status_alone_makes_a_blocked_leader_hand_over() {
+    let script = "at a council init a; at a council add b; at a council add c
+         lose 'ip daddr 127.0.1.1 tcp dport 7946 tcp flags == syn drop;'
+         at d council status || true
+         until_it 'cat a.log' 'hands over'";
+    run("udp", "", script);
+}
+
+#[test]
+fn a_query_whose_link_breaks_says_that_its_handler_may_have_run() {
+    let script = format!(
+        "at d query slow --node a --timeout 60s >response 2>&1 & query=$!
+         until_it 'cat runs' run; lose '{A_TO_D} drop;'
+         wait $query && exit 1
+         grep 'connection broke.*may have run' response; [ $(wc -l <runs) = 1 ]"
+    );
+    run("udp", "", &script);
 }

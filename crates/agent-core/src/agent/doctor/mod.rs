@@ -57,7 +57,10 @@ pub async fn examine(agent: &Agent) -> DoctorView {
     own.extend(reported.filter(|finding| Kind::RestartUnsafe.is(finding)).cloned());
     let mut found = compare::findings(&reports);
     let tests: Vec<_> = reports.iter().map(|(name, it)| (&**name, &it.report.paths)).collect();
-    found.extend(paths::findings(&tests));
+    let listed = reports.values().flat_map(|it| &it.report.findings);
+    let relayed = listed.filter(|it| Kind::LinkRelayed.is(it)).flat_map(|it| &it.members).collect();
+    let failed = paths::findings(&tests).into_iter();
+    found.extend(failed.map(|finding| paths::note_missing_relay(finding, &relayed)));
     found.extend(unanswered(&failures));
     let examined = reports.keys().cloned().collect();
     let others = reports.into_iter().filter(|(name, _)| name != cluster.name());

@@ -44,7 +44,8 @@ const FAULTS: [(Path, Kind, &str, &str); 5] = [
         Path::Silent,
         Kind::MemberUnreachable,
         "Neither TCP nor UDP gets a response on the path",
-        "Check that the agent is running and not paused. Then check firewalls and routes in both directions.",
+        "Check that the agent is running and not paused. Then check firewalls and routes in both directions. \
+         A relay needs mingle 0.6 on three members, without --relay=false or --tls-names.",
     ),
     (
         Path::Congested,
@@ -79,6 +80,16 @@ pub(super) fn findings(testers: &[(&str, &Tests)]) -> Vec<Finding> {
         findings.extend(explain(failed.collect()).into_iter().map(finding));
     }
     findings
+}
+
+/// Adds to a finding about failed connections that no relay carries them, unless one of its members has a relay.
+pub(super) fn note_missing_relay(mut finding: Finding, relayed: &BTreeSet<&String>) -> Finding {
+    if (Kind::TcpBlocked.is(&finding) || Kind::MemberUnreachable.is(&finding))
+        && !finding.members.iter().any(|name| relayed.contains(name))
+    {
+        finding.cause += " No relay is in use.";
+    }
+    finding
 }
 
 /// Covers the failed paths with few members. Returns each of these, and its paths in words.

@@ -5,6 +5,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use mingle::join::Census;
+use mingle::messaging::Unclear;
 use mingle::serf::{MessageError, Response, Responses};
 use mingle::sync::lock;
 use mingle::{Answer, CallError, NotSent};
@@ -123,6 +124,12 @@ async fn next_answer(responses: &mut Responses) -> Option<AnswerView> {
             Err(error @ CallError::NotSent { why: NotSent::Unsupported, .. }) => {
                 unheard(&error.reason())
             }
+            Err(
+                error @ CallError::Unclear {
+                    why: Unclear::TimedOut | Unclear::Disconnected | Unclear::MemberGone,
+                    ..
+                },
+            ) => failed(member, format!("{}; its handler may have run", error.reason())),
             Err(error) => failed(member, error.reason()),
         });
     }
