@@ -50,9 +50,9 @@ fn check(transport: &str) {
              until_it 'dig @127.0.0.1 -p 8600 +short web.service.mingle | xargs' '^127.0.1.2$'
              until_it 'grep -c 127.0.1.1 backends' '^0'
              at d reachability && exit 1
+             until_it 'at a doctor --local' 'link from a to d is broken'
              at d doctor >found || grep link_relayed found
-             grep -E 'quorum|recover' found && exit 1
-             until_it 'at d doctor | grep -c member_unreachable' '^0'";
+             grep -E 'quorum|recover|member_unreachable' found && exit 1";
         let reports = if is_total { reports } else { "" };
         let script = format!(
             "at a council init a; at a council add b; at a council add c
