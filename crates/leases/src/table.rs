@@ -264,6 +264,12 @@ impl Table {
         {
             self.ended.remove(place);
         }
+        // The lists of a restored table have any length, so doubling them could exceed the limit.
+        if self.ended.len() == self.ended.capacity() {
+            let room = self.ended.len().max(4).min(MAX_ENDED.saturating_sub(self.ended.len()));
+            self.ended.reserve_exact(room);
+            self.ended_in_order.reserve_exact(room);
+        }
         self.ended.insert(self.ended.partition_point(|&other| other < ticket), ticket);
         self.ended_in_order.push_back(ticket);
     }
@@ -480,5 +486,15 @@ mod tests {
         tickets.for_each(|ticket| _ = table.apply(&Command::Release(ticket)));
         assert_eq!((table.lines.len(), table.ended_in_order.len()), (0, MAX_ENDED));
         assert!(table.ended.is_sorted() && table.ended.capacity() == MAX_ENDED);
+    }
+
+    #[test]
+    fn a_restored_table_needs_no_more_room_for_ended_tickets() {
+        let (mut table, mut tickets) = (Table::default(), (0..2 * MAX_ENDED as u128).map(Ticket));
+        tickets.by_ref().take(MAX_ENDED - 1).for_each(|ticket| table.remember_end(ticket));
+        // Like a decoded table, a clone has no spare capacity.
+        let mut restored = table.clone();
+        tickets.for_each(|ticket| restored.remember_end(ticket));
+        assert_eq!([restored.ended.capacity(), restored.ended_in_order.capacity()], [MAX_ENDED; 2]);
     }
 }

@@ -171,10 +171,12 @@ impl Voter {
     }
 
     /// Returns the replies, or nothing if this voter is deposed first.
-    async fn write(&self, commands: Vec<Command>) -> Vec<Reply> {
+    async fn write(&self, mut commands: Vec<Command>) -> Vec<Reply> {
         if commands.is_empty() {
             return Vec::new();
         }
+        // The log keeps this list in memory, and most entries have a single command.
+        commands.shrink_to_fit();
         let mut metrics = self.raft.server_metrics();
         let vote = metrics.borrow().vote;
         // This heartbeat takes the entry ahead. If openraft has stopped, the write fails too.
