@@ -139,7 +139,8 @@ pub(crate) struct Header {
     /// The voter's id. It is random, so a member with a new disk cannot vote a second time in a term.
     pub(crate) id: u64,
     pub(crate) name: String,
-    /// The index of the leader's last entry when the file was created. Older rosters lack this voter.
+    /// The index of the last change of voters before the file was created, or of a later entry. Older rosters
+    /// lack this voter. Only the founders have zero.
     pub(crate) since: u64,
     /// The leases before the first log entry.
     pub(crate) start: Table,

@@ -43,7 +43,8 @@ impl Voter {
             }
         }
         let mut header = Header::new(self.header.council, name, self.header.start.clone());
-        header.since = self.log.last().map_or(0, |last| last.index);
+        let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
+        header.since = membership.log_id().map_or(0, |it| it.index).max(1);
         let id = header.id;
         voters.insert(id, name.to_owned());
         if voters.len() > MAX_VOTERS {
@@ -55,6 +56,13 @@ impl Voter {
         self.await_learner(node, id, name).await?;
         self.receipts.set_learner(id, false);
         self.set_voters(node, voters).await
+    }
+
+    /// Returns `true` if the council has changed since a leader made this header. A request that waits for a
+    /// broken link can arrive after another attempt has succeeded.
+    pub(super) fn is_newer_than(&self, header: &Header) -> bool {
+        self.header.council == header.council
+            && self.state.membership().log_id().is_some_and(|it| it.index > header.since)
     }
 
     /// Returns `true` until [`Voter::add`] has made this member a voter, which may never happen.

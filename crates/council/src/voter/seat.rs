@@ -165,6 +165,9 @@ impl Seat {
     pub(crate) async fn enlist(&self, node: &Arc<Node>, header: Header) -> Result<(), Problem> {
         let changing = self.changing.lock().await;
         self.check_file(node, Some(header.council)).await?;
+        if lock(&self.voter).as_ref().is_ok_and(|voter| voter.is_newer_than(&header)) {
+            return Err(Problem::AlreadyAVoter);
+        }
         self.set(Err(Problem::NotAVoter)).await;
         self.file()?.create(header).await?;
         drop(changing);

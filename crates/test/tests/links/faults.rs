@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::fleet::{
     PROMPT, SECOND, Server, await_route, bootstrap, check_everybody, check_leave, check_pair,
-    check_write, is_held, lock, prompt, request, start, unique, way,
+    check_write, is_held, leader, lock, prompt, request, start, unique, way,
 };
 
 /// Returns a leader, two other voters and two clients.
@@ -216,6 +216,27 @@ fn a_caller_that_lacks_cpu_time_finds_a_relay() {
         let _outage = world.outage([from], [to], Cut::Partition);
         prompt("a request", request(from, to)).await.unwrap();
         assert!(is_starved().await);
+    });
+}
+
+#[test]
+fn an_addition_that_waited_for_the_repair_spares_the_new_voter() {
+    for_seeds(0..3, |world| async move {
+        let hosts = cluster(&world, |it| it).await;
+        let (boss, new) = (&hosts[0], &hosts[4]);
+        let add = |host: &Server| host.run(async |it| it.council.add_voter("host-4").await);
+        // The first request stays in this connection until the link works again.
+        request(boss, new).await.unwrap();
+        let first = world.outage([boss], [new], Cut::Partition);
+        spawn_local(add(boss));
+        world.sleep(SECOND / 5).await;
+        let second = world.outage([boss], &hosts[1..], Cut::Partition);
+        world.until("another voter leads", || leader(&hosts[1..]).is_some()).await;
+        add(&hosts[1]).await.unwrap();
+        drop([first, second]);
+        world.sleep(60 * SECOND).await;
+        let voters = boss.run(async |it| it.council.status().await).await.unwrap().voters;
+        assert!(voters.len() == 4 && voters.iter().all(|it| it.problem.is_none()), "{voters:?}");
     });
 }
 
