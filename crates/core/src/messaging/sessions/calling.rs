@@ -91,6 +91,10 @@ impl State {
     /// Holds back further calls until a session that has been silent responds. The link may have broken
     /// meanwhile, and only a call that is unsent can take another way.
     fn check_if_stale(&mut self, clock: &Clock) {
+        // The watchdog covers a busy session, which spares each of its calls a reading of the clock.
+        if matches!(self.link, Link::Open) && self.caller.open_calls() > 0 {
+            return;
+        }
         let Some(stale_from) = self.stale_from.filter(|_| self.ping.is_none()) else { return };
         let (now, mut frame) = (clock.now(), Vec::new());
         if now >= stale_from {
