@@ -16,7 +16,9 @@ pub(super) struct Pauses {
     /// The milliseconds that the monotonic clock has missed.
     missed: i64,
     /// The last jump, while only one peer has shown it. That peer's clock may have been set.
-    unconfirmed: Option<(SocketAddr, i64, Instant)>,
+    unconfirmed: Option<(SocketAddr, i64)>,
+    /// The time from which expiries are guesses, unless another peer has contradicted that jump.
+    confirmation: Option<Instant>,
     doubt: Option<Doubt>,
     /// The last time at which the machine has run, unless it had no timer then.
     awake: Option<Instant>,
@@ -27,6 +29,7 @@ pub(super) struct Pauses {
 /// The recent writes may have reused numbers. No delta comes or goes until a peer has shown its own.
 #[derive(Clone, Copy, Debug)]
 struct Doubt {
+    /// The sum of the jumps that are not attributed to a peer's clock.
     lost: Duration,
     next_audit: Instant,
     /// The time at which the node gives up, unless an audit is running. The peers may be in doubt too.
@@ -71,12 +74,11 @@ impl Pauses {
 
     /// Returns the time for which the clocks have stood still, while writes are in doubt.
     pub(super) fn lost(&self) -> Option<Duration> {
-        self.doubt.map(|doubt| doubt.lost)
+        self.doubt.map(|doubt| doubt.lost).filter(|lost| !lost.is_zero())
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let confirmation = self.unconfirmed.map(|(.., at)| at);
-        confirmation.into_iter().chain(self.doubt.map(|doubt| doubt.until)).min()
+        self.confirmation.into_iter().chain(self.doubt.map(|doubt| doubt.until)).min()
     }
 }
 
@@ -86,12 +88,13 @@ impl Machine {
         let change = self.has_transfers.then(|| self.change_of_clock(sender.0, wall)).flatten();
         match (change, self.pauses.unconfirmed) {
             (Some(jump @ JUMP..), _) => self.on_jump(sender.0, jump),
-            (Some(change), Some((first, jump, _))) if first != sender.0 => {
+            (Some(change), Some((first, jump))) if first != sender.0 => {
                 self.pauses.unconfirmed = None;
-                if change > -jump / 2 {
-                    self.replica.doubt_times();
-                } else {
+                let was_awaited = self.pauses.confirmation.take().is_some();
+                if change <= -jump / 2 {
                     self.take_back(first, jump);
+                } else if was_awaited {
+                    self.replica.doubt_times();
                 }
             }
             _ => {}
@@ -141,9 +144,12 @@ impl Machine {
 
     fn on_jump(&mut self, peer: SocketAddr, jump: i64) {
         let (now, lost) = (self.now(), Duration::from_millis(jump.unsigned_abs()));
-        let earlier = self.pauses.unconfirmed.map_or(0, |(_, jump, _)| jump);
-        self.pauses.unconfirmed = Some((peer, jump.saturating_add(earlier), now + CONFIRMATION));
-        if self.replica.has_recent_writes() && !self.pauses.is_in_doubt() {
+        let earlier = self.pauses.unconfirmed.map_or(0, |(_, jump)| jump);
+        self.pauses.unconfirmed = Some((peer, jump.saturating_add(earlier)));
+        self.pauses.confirmation = Some(now + CONFIRMATION);
+        if let Some(doubt) = &mut self.pauses.doubt {
+            doubt.lost = doubt.lost.saturating_add(lost);
+        } else if self.replica.has_recent_writes() {
             self.pauses.doubt = Some(Doubt { lost, next_audit: now, until: now + PATIENCE });
             self.links.withhold_steps();
             self.transfers.cancel(|_| true);
@@ -153,6 +159,10 @@ impl Machine {
     /// Attributes a jump to the clock of the peer that has shown it.
     fn take_back(&mut self, peer: SocketAddr, jump: i64) {
         self.pauses.missed = self.pauses.missed.saturating_sub(jump);
+        // The audit still runs, because the message that contradicts the jump may have been old.
+        if let Some(doubt) = &mut self.pauses.doubt {
+            doubt.lost = doubt.lost.saturating_sub(Duration::from_millis(jump.unsigned_abs()));
+        }
         if let Some(reading) = self.directory.get_mut(&peer).and_then(|it| it.clock.as_mut()) {
             reading.offset = reading.offset.saturating_add(jump);
         }
@@ -161,7 +171,7 @@ impl Machine {
     /// Acts on what no peer has answered in time.
     pub(super) fn end_doubts(&mut self) {
         let now = self.now();
-        if self.pauses.unconfirmed.take_if(|(.., at)| now >= *at).is_some() {
+        if self.pauses.confirmation.take_if(|at| now >= *at).is_some() {
             self.replica.doubt_times();
         }
         if self.pauses.doubt.is_some_and(|doubt| now >= doubt.until) && !self.is_auditing() {

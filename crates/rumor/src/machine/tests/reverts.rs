@@ -216,6 +216,44 @@ fn a_peer_whose_clock_is_set_makes_no_time_uncertain() {
     }
 }
 
+/// Machine 0 has sent a write, and has heard nothing since. A peer has removed that write. Then the
+/// clocks of the peers seem to jump by these seconds, with pauses in between. Returns the number of
+/// undecided items.
+fn undecided_after_jumps(jumps: &[(usize, u64)], pause: Duration) -> usize {
+    let mut cluster = cluster(3);
+    cluster.run(MINUTE);
+    put(&mut cluster, "key", "1");
+    let mut writer = cluster.machines[0].clone();
+    drop(outputs(&mut writer));
+    cluster.run(SECOND);
+    cluster.cut_off = Some(0);
+    cluster.machines[1].replica.remove("key");
+    cluster.run(3 * IDLE);
+    revert(&mut cluster, writer, false);
+    cluster.cut_off = None;
+    for &(peer, seconds) in jumps {
+        let Now { instant, wall, .. } = cluster.machines[peer].replica.now();
+        cluster.machines[peer].replica.advance(Now::new(instant, wall + 1000 * seconds));
+        let probe = cluster.machines[peer].encode_probe(address(0), Via::Packet);
+        cluster.machines[0].handle_packet(address(peer), &probe);
+        cluster.machines.iter_mut().for_each(|machine| wait(machine, pause));
+    }
+    assert!(cluster.machines[0].pauses.is_in_doubt());
+    cluster.run(MINUTE);
+    assert_eq!(agreed(&cluster), [""; 0]);
+    undecided(&mut cluster).len()
+}
+
+#[test]
+fn a_removal_is_ordinary_once_a_jump_is_attributed_to_a_peer() {
+    for pause in [Duration::ZERO, 4 * SECOND] {
+        assert_eq!(undecided_after_jumps(&[(2, 50), (1, 0)], pause), 0, "{pause:?}");
+        assert_eq!(undecided_after_jumps(&[(2, 50), (1, 50)], pause), 1, "{pause:?}");
+    }
+    let second_jump = [(2, 50), (1, 50), (2, 9), (1, 0)];
+    assert_eq!(undecided_after_jumps(&second_jump, Duration::ZERO), 1);
+}
+
 #[test]
 fn a_first_message_that_was_slow_is_no_sign_of_a_revert() {
     let mut cluster = cluster(2);
