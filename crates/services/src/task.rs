@@ -13,7 +13,7 @@ use mingle::events::Via;
 use mingle::host::runtime::{JoinSet, sleep_until};
 use mingle::messaging::{Call, CodecRequest, OnlyPostcard, Requests};
 use mingle::shutdown::Turn;
-use mingle::{Event, EventKind, Events, Member};
+use mingle::{Cluster, Event, EventKind, Events, Member};
 use mingle_catalogue::{Fetch, Hash, Output};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
@@ -49,11 +49,29 @@ pub(crate) struct Task {
     requests: Requests<Definitions>,
     /// The requests that wait for lists, each with the end of its wait.
     held: VecDeque<(Duration, Call<Definitions>)>,
-    /// The names of the members, as they were when an address was last not found.
-    names: BTreeMap<SocketAddr, Box<str>>,
+    names: Names,
     isolation: watch::Receiver<bool>,
     fetches: JoinSet<(Fetch, Vec<Vec<u8>>)>,
     is_cut_off: bool,
+}
+
+/// The names of the members by their addresses, as they were when one was last missing or wrong.
+#[derive(Default)]
+struct Names(BTreeMap<SocketAddr, Box<str>>);
+
+impl Names {
+    /// Makes the names at these addresses right. With a former name, two members could each wait for
+    /// the other one to fetch a list.
+    fn update(&mut self, cluster: &Cluster, mut addresses: impl Iterator<Item = SocketAddr>) {
+        let is_right = |address| {
+            let member = self.0.get(&address).and_then(|name| cluster.member(name));
+            member.is_some_and(|it| it.state.is_live() && it.address() == address)
+        };
+        if !addresses.all(is_right) {
+            let live = cluster.members().into_iter().filter(|it| it.state.is_live());
+            self.0 = live.map(|it| (it.address(), it.name().into())).collect();
+        }
+    }
 }
 
 impl Task {
@@ -145,13 +163,10 @@ impl Task {
         if self.shared.lock().catalogue.counters().missing == 0 {
             return;
         }
-        if sources.iter().any(|(_, source)| !self.names.contains_key(source)) {
-            let live = self.shared.cluster.members().into_iter().filter(|it| it.state.is_live());
-            self.names = live.map(|it| (it.address(), it.name().into())).collect();
-        }
+        self.names.update(&self.shared.cluster, sources.iter().map(|(_, source)| *source));
         let catalogue = &mut self.shared.lock().catalogue;
         for (member, source) in sources {
-            if let Some(source) = self.names.get(source) {
+            if let Some(source) = self.names.0.get(source) {
                 catalogue.handle_source(member.name(), source);
             }
         }
@@ -218,5 +233,40 @@ async fn or_never<F: Future>(future: Option<F>) -> F::Output {
     match future {
         Some(future) => future.await,
         None => pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mingle::transport::MemoryNetwork;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn members_that_swap_their_addresses_are_found_at_the_new_ones() {
+        let (network, mut names) = (MemoryNetwork::new(), Names::default());
+        let address = |host| SocketAddr::from(([10, 0, 0, host], 7946));
+        let start = |name: &str, host| {
+            Cluster::builder(name).start_on(network.transport(address(host)).unwrap()).unwrap()
+        };
+        let observer = start("observer", 9);
+        for [first, second] in [["a", "b"], ["b", "a"]] {
+            let nodes = [start(first, 1), start(second, 2)];
+            for node in &nodes {
+                assert!(node.join([address(9).to_string()]).await.succeeded());
+            }
+            let mut events = observer.events();
+            while observer.members().iter().any(|member| !member.state.is_live())
+                || observer.members().len() < 3
+            {
+                events.next().await;
+            }
+            names.update(&observer, [address(1)].into_iter());
+            assert_eq!(&*names.0[&address(1)], first);
+            for node in nodes {
+                node.leave().await.unwrap();
+                node.stop().await;
+            }
+        }
     }
 }
