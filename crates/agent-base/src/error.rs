@@ -44,6 +44,15 @@ macro_rules! codes {
             Unknown,
         }
 
+        impl Code {
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)+
+                    Self::Unknown => "unknown",
+                }
+            }
+        }
+
         /// All codes that an agent sends, for the documentation.
         #[cfg(feature = "openapi")]
         pub(crate) const CODES: &[Described] =
@@ -66,7 +75,7 @@ codes! {
     InvalidBody = "invalid_body",
     /// The token is missing or wrong.
     Unauthorized = "unauthorized",
-    /// The scope of the token does not allow this request.
+    /// The scope or the prefixes of the token do not allow this request.
     MissingScope = "missing_scope",
     /// `Host`, `Origin` or `Sec-Fetch-Site` shows that the request comes from another site.
     ForeignSite = "foreign_site",

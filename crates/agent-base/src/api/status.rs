@@ -10,7 +10,9 @@ use crate::{output, secrets};
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
         let json = [(header::CONTENT_TYPE, "application/problem+json")];
-        (status(self.code), json, output::json(&Problem::from(self))).into_response()
+        // The audit log takes the code from the extension.
+        (status(self.code), json, axum::Extension(self.code), output::json(&Problem::from(self)))
+            .into_response()
     }
 }
 

@@ -31,6 +31,9 @@ pub struct StoreView {
     /// The milliseconds for which the agent has known of writes that it still lacks.
     #[serde(default)]
     pub lag_ms: u64,
+    /// The prefixes of the keys that a limited token may read; absent for other tokens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefixes: Option<Vec<String>>,
 }
 
 impl StoreView {

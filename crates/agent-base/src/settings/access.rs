@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use mingle::transport::IdentityError;
@@ -18,9 +18,11 @@ use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::settings::endpoint::ListenAddress;
 use crate::settings::files;
+use crate::settings::grants::Grant;
 use crate::settings::http::HttpArgs;
 use crate::settings::secret_files::{public, secret, shown};
-use crate::settings::tokens::{Scope, Token, Tokens};
+use crate::settings::stores::{DEFAULT_STORE, StoreArgs};
+use crate::settings::tokens::{Token, Tokens};
 use crate::text::counted;
 
 /// The rules by which an agent accepts HTTP requests.
@@ -168,29 +170,43 @@ impl Access {
         secrets.tokens.as_ref().map(Tokens::strongest).cloned().zip(secrets.token_file.clone())
     }
 
-    /// Returns the rights of a client that has sent this token, or `None` if it has none.
-    pub fn scope_of(&self, given: Option<&Token>) -> Option<Scope> {
+    /// Returns the permissions of a client that has sent this token, or `None` if it has none.
+    pub fn grant_of(&self, given: Option<&Token>) -> Option<Arc<Grant>> {
+        static OPEN: LazyLock<Arc<Grant>> = LazyLock::new(|| Arc::new(Grant::admin("-")));
         let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
-        secrets.tokens.as_ref().map_or(Some(Scope::Admin), |tokens| tokens.scope_of(given?))
+        secrets.tokens.as_ref().map_or_else(|| Some(Arc::clone(&OPEN)), |it| it.grant_of(given?))
     }
 
-    /// Fails unless a client that has sent this token has the needed rights.
-    pub fn authorize(&self, given: Option<&Token>, needed: Scope) -> Result<(), Error> {
-        match self.scope_of(given) {
-            Some(scope) if scope >= needed => Ok(()),
-            Some(scope) => Err(Error::new(
-                Code::MissingScope,
-                format!(
-                    "this needs the scope {needed}, and the token has only {scope}; send another \
-                     one from the agent's --http-token-file"
-                ),
-            )),
-            None => Err(Error::new(
+    /// Returns the permissions of a client that has sent this token, or the error for that client.
+    pub fn authenticate(&self, given: Option<&Token>) -> Result<Arc<Grant>, Error> {
+        self.grant_of(given).ok_or_else(|| {
+            Error::new(
                 Code::Unauthorized,
                 "the token is missing or wrong; send it as \"Authorization: Bearer TOKEN\", or as a \
                  password with any user name",
-            )),
-        }
+            )
+        })
+    }
+
+    /// Returns `true` unless a reload has taken permissions from a token since it had these.
+    pub fn still_grants(&self, given: Option<&Token>, first: &Grant) -> bool {
+        self.grant_of(given).is_some_and(|now| now.covers(first))
+    }
+
+    /// Warns of each key prefix whose first part is not a store, because it would allow nothing.
+    pub fn unknown_stores(&self, stores: &StoreArgs) -> Vec<String> {
+        let exists = |name: &str| name == DEFAULT_STORE || stores.store.iter().any(|it| it == name);
+        let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
+        let grants = secrets.tokens.iter().flat_map(Tokens::grants);
+        let warning = |grant: &Arc<Grant>| {
+            let store = grant.stores().find(|store| !exists(store))?;
+            Some(format!(
+                "the token {} is limited to the store {store:?}, which this agent lacks; begin a \
+                 key prefix with its store, as in kv=default/PREFIX",
+                grant.name
+            ))
+        };
+        grants.filter_map(warning).collect()
     }
 
     /// Returns `true` if a `Host`, with or without a port, belongs to this agent. Any other name may be

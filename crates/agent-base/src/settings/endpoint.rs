@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use mingle::{AddressError, AddressFault, Host, HostPort};
@@ -28,6 +28,12 @@ pub enum ListenAddress {
 }
 
 impl ListenAddress {
+    /// Returns the address of a socket, whose path may begin with `unix:`.
+    pub fn socket(path: &Path) -> Result<Self, Failure> {
+        let text = path.to_string_lossy();
+        format!("{SOCKET}{}", text.strip_prefix(SOCKET).unwrap_or(&text)).parse()
+    }
+
     /// Returns the address on the loopback interface with the same port. Sockets stay as they are.
     pub(crate) fn on_loopback(&self) -> Self {
         match self {

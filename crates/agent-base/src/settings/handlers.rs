@@ -127,6 +127,10 @@ impl EventType {
         is_kind && self.name.as_deref().is_none_or(|own| name == Some(own))
     }
 
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
     fn overlaps(&self, other: &Self) -> bool {
         self.matches(other.kind, other.name.as_deref())
             || other.matches(self.kind, self.name.as_deref())

@@ -1,3 +1,4 @@
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
@@ -19,17 +20,61 @@ pub struct HttpArgs {
     /// The other commands read the same environment variable to find the agent.
     #[arg(long, value_name = "ADDR", env = endpoint::VARIABLE, help_heading = heading::HTTP)]
     pub http: Option<String>,
+    /// Also serve the HTTP API on a Unix socket at this path
+    ///
+    /// Only the agent's user and root can open the socket. It needs the same tokens as --http, and
+    /// never uses TLS. `mingle init` sets it up for the commands on this machine.
+    #[arg(
+        long,
+        value_name = "PATH",
+        env = "MINGLE_HTTP_SOCKET",
+        hide_short_help = true,
+        help_heading = heading::HTTP
+    )]
+    pub http_socket: Option<PathBuf>,
+    /// Also serve metrics on this address, without a token and without the rest of the API
+    ///
+    /// An IP alone means port 9374, :PORT means every address, and a port alone means the loopback
+    /// address. The address serves /metrics, /healthz, /readyz and /v1/targets?agents over plain
+    /// HTTP. Anyone who can reach it sees the names of members, services and jobs.
+    #[arg(
+        long,
+        value_name = "ADDR",
+        env = "MINGLE_METRICS",
+        value_parser = metrics_address,
+        hide_short_help = true,
+        help_heading = heading::HTTP
+    )]
+    pub metrics: Option<SocketAddr>,
     /// Require HTTP clients to send a token from this file
     ///
     /// The file holds one line of 16 to 256 printable characters, for example from `mingle keygen`.
     /// Such a token grants full access. To restrict a token, write lines such as "read TOKEN", with
-    /// the scope read, write or admin.
+    /// the scope metrics, read, write or admin. Further words name a token and limit it to prefixes,
+    /// as in "write TOKEN name=shop kv=default/shop/ service=shop lock=shop/ event=shop-".
     ///
     /// The file must not be world-readable. Clients send the token as a bearer token, or as the
     /// basic authentication password. /healthz and /readyz need no token. `mingle reload` applies
     /// new tokens.
     #[arg(long, value_name = "FILE", env = "MINGLE_HTTP_TOKEN_FILE", help_heading = heading::HTTP)]
     pub http_token_file: Option<PathBuf>,
+    /// Log each change that a client requests, and each rejection
+    ///
+    /// A line has the token's name, the peer, the operation, the resource and the result, but no
+    /// value or secret. The lines have the target mingle::audit, and appear at every log level.
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_value_t = false,
+        default_missing_value = "true",
+        action = ArgAction::Set,
+        env = "MINGLE_AUDIT_LOG",
+        hide_short_help = true,
+        help_heading = heading::HTTP
+    )]
+    pub audit_log: bool,
     /// Serve HTTPS with the certificates in this PEM file
     ///
     /// Requires --http-tls-key. The agent does not start with an expired certificate. It warns from
@@ -83,4 +128,8 @@ pub struct HttpArgs {
         help_heading = heading::HTTP
     )]
     pub http_insecure: bool,
+}
+
+pub(super) fn metrics_address(text: &str) -> Result<SocketAddr, String> {
+    endpoint::beside(text, 9374)
 }

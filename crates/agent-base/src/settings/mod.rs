@@ -11,6 +11,7 @@ pub mod config;
 pub mod council;
 pub mod endpoint;
 pub mod files;
+pub mod grants;
 pub mod handlers;
 pub mod heading;
 pub mod http;

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,10 @@ pub struct Plan {
     pub advertise: Option<Advertise>,
     /// The HTTP address; `None` if none was given.
     pub http: Option<ListenAddress>,
+    /// A further address of the same API.
+    pub http_socket: Option<ListenAddress>,
+    pub metrics: Option<SocketAddr>,
+    pub audit_log: bool,
     /// The rules for HTTP requests.
     pub access: Arc<Access>,
     pub join: Vec<String>,
@@ -139,12 +144,18 @@ impl Plan {
         }
         args.serf.check_exposure(&access)?;
         warnings.extend(open_ports(args, &access));
+        warnings.extend(access.unknown_stores(&args.stores));
+        let socket = args.http.http_socket.as_deref().map(ListenAddress::socket).transpose()?;
         warnings.extend(args.serf.warning(bind.is_none_or(|it| it.ip.is_loopback())));
         let advertised = advertised(args)?;
         Ok(Self {
             serf: args.serf.clone(),
             snapshot: args.serf.snapshot(args.state.is_some(), &mut warnings)?,
             access: Arc::new(access),
+            // The recipes for systemd move --http to the socket that `mingle init` has configured.
+            http_socket: socket.filter(|socket| Some(socket) != http.as_ref()),
+            metrics: args.http.metrics,
+            audit_log: args.http.audit_log,
             http,
             name,
             bind,

@@ -1,47 +1,16 @@
-//! Tokens, and the rights that they give.
+//! Tokens, and the file that lists them.
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
 
 use crate::exit::Failure;
+use crate::settings::grants::{Grant, Scope};
 use crate::settings::secret_files::{secret, shown, text};
-
-/// The rights of a token. Each scope includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scope {
-    /// Members, services, entries, locks and metrics can be read.
-    Read,
-    /// Applications can work: they offer services, write entries, hold locks, and exchange events.
-    Write,
-    /// The agent and the cluster can be changed.
-    Admin,
-}
-
-impl Scope {
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::Admin => "admin",
-        }
-    }
-
-    fn named(word: &str) -> Option<Self> {
-        let word = word.trim_end_matches([':', '=']);
-        let all = [Self::Read, Self::Write, Self::Admin];
-        all.into_iter().find(|scope| word.eq_ignore_ascii_case(scope.as_str()))
-    }
-}
-
-impl fmt::Display for Scope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
 
 /// A secret that clients send. Two are compared in constant time.
 #[derive(Clone)]
@@ -108,9 +77,9 @@ fn invalid(path: &Path, lines: &str, more: &str) -> Failure {
     ))
 }
 
-/// The content of a token file: at least one token, each with its scope.
+/// The content of a token file: at least one token, each with its permissions.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Tokens(Vec<(Scope, Token)>);
+pub struct Tokens(Vec<(Arc<Grant>, Token)>);
 
 impl Tokens {
     /// The most tokens. Each request is compared with all of them.
@@ -121,7 +90,8 @@ impl Tokens {
         let content = secret("token", path)?;
         Self::parse(text("token", path, &content)?).map_err(|problem| {
             let more = format!(
-                ", or lines such as \"read TOKEN\" with the scope read, write or admin, but {problem}"
+                ", or lines such as \"read TOKEN\" with the scope metrics, read, write or admin, but \
+                 {problem}"
             );
             invalid(path, "one line", &more)
         })
@@ -135,36 +105,46 @@ impl Tokens {
             Vec::from_iter(words.take_while(|&word| word != "#"))
         });
         let lines = Vec::from_iter((1..).zip(lines).filter(|(_, words)| !words.is_empty()));
-        let mut tokens: Vec<(Scope, Token)> = Vec::new();
+        let mut tokens: Vec<(Arc<Grant>, Token)> = Vec::new();
         if lines.is_empty() || lines.len() > Self::MAX {
             return Err(format!("it has {} tokens instead of 1 to {}", lines.len(), Self::MAX));
         }
         for (number, words) in &lines {
-            let (scope, token) = match words[..] {
-                [token] if lines.len() == 1 => (Some(Scope::Admin), token),
-                [scope, token] => (Scope::named(scope), token),
-                _ => (None, ""),
+            let (scope, token, more) = match words[..] {
+                [token] if lines.len() == 1 => (Some(Scope::Admin), token, &[][..]),
+                [scope, token, ref more @ ..] => (Scope::named(scope), token, more),
+                _ => (None, "", &[][..]),
             };
             let scope =
                 scope.ok_or_else(|| format!("line {number} is not a scope followed by a token"))?;
+            let grant = Grant::parse(scope, more, *number);
+            let grant = grant.map_err(|problem| format!("line {number} {problem}"))?;
+            // Without its token, a line would make its first prefix the secret.
+            if Grant::parse(Scope::Write, &[token], 0).is_ok() {
+                return Err(format!("line {number} lacks its token"));
+            }
             let token =
                 Token::new(token).ok_or_else(|| format!("line {number} has an invalid token"))?;
             if tokens.iter().any(|(_, known)| *known == token) {
                 return Err(format!("line {number} repeats a token"));
             }
-            tokens.push((scope, token));
+            tokens.push((Arc::new(grant), token));
         }
         Ok(Self(tokens))
     }
 
     /// Returns the first token with the most rights.
     pub fn strongest(&self) -> &Token {
-        let strongest = self.0.iter().rev().max_by_key(|(scope, _)| scope);
+        let strongest = self.0.iter().rev().max_by_key(|(it, _)| (it.scope, !it.is_limited()));
         &strongest.expect("a token file without a token is refused").1
     }
 
-    pub fn scope_of(&self, given: &Token) -> Option<Scope> {
-        self.0.iter().filter(|(_, token)| token == given).map(|&(scope, _)| scope).max()
+    pub fn grant_of(&self, given: &Token) -> Option<Arc<Grant>> {
+        self.0.iter().find(|(_, token)| token == given).map(|(grant, _)| Arc::clone(grant))
+    }
+
+    pub(super) fn grants(&self) -> impl Iterator<Item = &Arc<Grant>> {
+        self.0.iter().map(|(grant, _)| grant)
     }
 }
 
@@ -201,12 +181,14 @@ mod tests {
     fn a_single_token_has_all_rights_and_several_have_their_scopes() {
         let scopes = |text: String| {
             let tokens = Tokens::parse(&text).unwrap();
-            let scopes = [A, B].map(|token| tokens.scope_of(&Token::new(token).unwrap()));
+            let scopes = [A, B].map(|it| Some(tokens.grant_of(&Token::new(it).unwrap())?.scope));
             (scopes, tokens.strongest().0.clone())
         };
         assert_eq!(scopes(format!(" {B}\r\n")), ([None, Some(Scope::Admin)], B.to_owned()));
         let both = format!("# for Prometheus\r\nREAD: {A}\r\n\r\nwrite\t{B} # for the shop\r\n");
         assert_eq!(scopes(both), ([Some(Scope::Read), Some(Scope::Write)], B.to_owned()));
+        let limited = format!("write {A} lock=a\nwrite {B} name=b");
+        assert_eq!(scopes(limited), ([Some(Scope::Write); 2], B.to_owned()));
     }
 
     #[test]
@@ -218,6 +200,7 @@ mod tests {
             (format!("read {A} {B}"), "line 1 is not a scope followed by a token"),
             (format!("read {A}\nadmin {A}"), "line 2 repeats a token"),
             ("\nread short".to_owned(), "line 2 has an invalid token"),
+            ("write kv=default/shop/".to_owned(), "line 1 lacks its token"),
             ("# nothing".to_owned(), "it has 0 tokens instead of 1 to 256"),
         ] {
             assert_eq!(Tokens::parse(&text), Err(expected.to_owned()), "{text:?}");

@@ -10,6 +10,7 @@ use mingle_council::{
 };
 use tokio::time::timeout;
 
+use super::audit::Record;
 use super::jobs::run_view;
 use crate::api::council::{
     BacklogView, CouncilView, HeldView, HolderState, HolderView, LeaseView, RevokedView, TurnEvent,
@@ -125,16 +126,20 @@ fn unknown(Error { code, detail }: Error) -> HolderState {
 }
 
 /// Acquires a lock if it is free, and leaves its renewal to the caller.
-pub async fn try_acquire(request: Locking) -> Result<LeaseView, Error> {
+pub async fn try_acquire(request: Locking, record: &Record) -> Result<LeaseView, Error> {
     let lock = request.no_wait().await?;
-    Ok(lease(lock.as_renewal(), lock.detach()))
+    let (renewal, ticket) = (lock.as_renewal(), lock.detach());
+    record.name_lease(ticket);
+    Ok(lease(renewal, ticket))
 }
 
 /// Returns the end of a wait for a lock, and leaves its renewal to the client.
-pub fn turn(lock: Result<Lock, CouncilError>) -> TurnEvent {
-    match lock {
-        Ok(lock) => TurnEvent { ticket: Some(lock.detach().to_string()), problem: None },
-        Err(error) => TurnEvent { ticket: None, problem: Some(Error::from(error).into()) },
+pub fn turn(lock: Result<Lock, CouncilError>, record: &Record) -> TurnEvent {
+    let ticket = lock.map(Lock::detach).map_err(Error::from);
+    record.finish(&ticket);
+    match ticket.inspect(|&ticket| record.name_lease(ticket)) {
+        Ok(ticket) => TurnEvent { ticket: Some(ticket.to_string()), problem: None },
+        Err(error) => TurnEvent { ticket: None, problem: Some(error.into()) },
     }
 }
 

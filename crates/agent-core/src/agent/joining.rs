@@ -9,6 +9,7 @@ use mingle::join::Census;
 use mingle::{Cluster, JoinReport, ResolveError, State};
 use tokio::sync::oneshot;
 
+use super::audit::Record;
 use super::{Agent, members, views};
 use crate::api::departures::{ForceLeaveBatchAnswer, ForceLeaveBatchRequest, MAX_NAMES};
 use crate::api::{
@@ -19,7 +20,22 @@ use crate::error::{Code, Error};
 use crate::secrets;
 
 /// Joins the nodes at these addresses. It is not an error if none answers.
-pub async fn join(cluster: &Cluster, addresses: Vec<String>) -> Result<JoinAnswer, Error> {
+pub async fn join_for(
+    cluster: &Cluster,
+    addresses: Vec<String>,
+    record: &Record,
+) -> Result<JoinAnswer, Error> {
+    record.set_resource(secrets::hide(&addresses.join(",")));
+    let answer = join(cluster, addresses).await?;
+    if !answer.joined {
+        // The response has the status 200, and a reason for each address.
+        record.defer();
+        record.respond(Some(Code::NotJoined));
+    }
+    Ok(answer)
+}
+
+async fn join(cluster: &Cluster, addresses: Vec<String>) -> Result<JoinAnswer, Error> {
     if addresses.is_empty() || addresses.len() > MAX_JOIN {
         return Err(Error::invalid(format!("send between 1 and {MAX_JOIN} addresses")));
     }

@@ -73,8 +73,20 @@ fn itself(agent: &Agent, findings: &[Finding]) -> Vec<Family> {
         )
         .with(None, agent.rpc_dropped.load(Ordering::Relaxed)),
         Family::new(
+            "requests_rejected",
+            "Requests of clients that were rejected because of their token or their origin.",
+            Kind::Counter,
+        )
+        .with(None, agent.audit.rejected.load(Ordering::Relaxed)),
+        Family::new(
+            "audit_rejections_unlogged",
+            "Rejections that the audit log has left out because of its rate limit.",
+            Kind::Counter,
+        )
+        .with(None, agent.audit.unlogged.load(Ordering::Relaxed)),
+        Family::new(
             "log_lines_dropped",
-            "Log lines dropped because stderr was not read in time.",
+            "Log lines, including those of the audit log, dropped because stderr was not read in time.",
             Kind::Counter,
         )
         .with(None, agent.logs.dropped()),

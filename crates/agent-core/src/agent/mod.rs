@@ -3,6 +3,7 @@
 //! Front ends parse a request, call the core, and format its answer or its error. The core
 //! knows none of them. Only operations that span several parts take the whole [`Agent`].
 
+pub mod audit;
 pub mod cluster_keys;
 pub mod council;
 pub mod doctor;
@@ -32,6 +33,7 @@ mod start;
 mod status;
 pub mod stores;
 mod tags;
+pub mod targets;
 pub mod views;
 pub mod why;
 
@@ -48,6 +50,7 @@ use mingle_council::Council;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
+use self::audit::Audit;
 use self::feed::Feed;
 use self::followers::Followers;
 use self::handlers::Handlers;
@@ -82,6 +85,9 @@ pub struct Agent {
     pub paths: Paths,
     pub questions: doctor::Questions,
     pub http: ListenAddress,
+    pub http_socket: Option<ListenAddress>,
+    /// The address that serves only metrics.
+    pub metrics: Option<SocketAddr>,
     pub dns: Option<SocketAddr>,
     pub consul_api: Option<ListenAddress>,
     pub serf_rpc: Option<SocketAddr>,
@@ -89,6 +95,7 @@ pub struct Agent {
     /// The number of its connections that the agent has closed.
     pub rpc_dropped: AtomicU64,
     pub access: Arc<Access>,
+    pub audit: Arc<Audit>,
     pub transport: Transport,
     pub profile: Profile,
     pub timing: Timing,
@@ -180,12 +187,15 @@ impl Agent {
             gossip: None,
             health_check: HealthCheck::default(),
             http,
+            http_socket: None,
+            metrics: None,
             dns: None,
             consul_api: None,
             serf_rpc: None,
             rpc_has_key: false,
             rpc_dropped: AtomicU64::new(0),
             access: Arc::new(Access::loopback()),
+            audit: Arc::default(),
             transport: Transport::default(),
             profile,
             timing: Timing::default(),

@@ -162,6 +162,9 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
     let secrets = agent.access.differences(&plan.access).into_iter().map(new_content);
     changes.extend(secrets.map(|change| SettingChange { applied: keeps_place, ..change }));
     if keeps_place {
+        for text in plan.access.unknown_stores(&plan.stores) {
+            warn!(target: TARGET, "{text}");
+        }
         agent.access.replace_secrets(&plan.access);
     }
     set_level(args.log_level);

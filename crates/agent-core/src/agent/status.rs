@@ -11,6 +11,7 @@ use crate::api::{
     ViewSummary,
 };
 use crate::output::timestamp_millis;
+use crate::settings::grants::Grant;
 
 impl Agent {
     /// Returns the agent's addresses, health, view of the cluster and warnings.
@@ -49,6 +50,21 @@ impl Agent {
             warnings: findings::texts(&findings),
             findings: Some(findings),
         }
+    }
+
+    /// Describes the agent to a client. Problems can name the keys, locks and services of any
+    /// application, so a limited token learns only their kinds.
+    pub async fn describe_for(&self, grant: &Grant) -> SelfView {
+        let mut view = self.describe().await;
+        if let Some(all) = view.findings.as_mut().filter(|_| grant.is_limited()) {
+            for finding in all.iter_mut() {
+                finding.cause = format!("The agent has a problem of the kind {}.", finding.kind);
+                finding.fix = "A token without prefixes shows the details.".to_owned();
+                finding.text = format!("{} {}", finding.cause, finding.fix);
+            }
+            (view.warnings, view.stores) = (findings::texts(all), self.stores.views_for(grant));
+        }
+        view
     }
 
     /// Returns the present condition of the agent.

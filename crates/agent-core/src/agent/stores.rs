@@ -16,6 +16,7 @@ use super::services::Catalogue;
 use crate::api::{BatchAnswer, BatchRequest, NewEntry, StoreView, TransferView, WriteAnswer};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
+use crate::settings::grants::Grant;
 use crate::settings::stores::{DEFAULT_STORE, PEER_SEARCH, StoreArgs};
 use crate::task::spawn;
 
@@ -176,6 +177,15 @@ impl Stores {
         self.open.values().any(|store| store.status().is_behind)
     }
 
+    /// Returns the stores in which a token may read something.
+    pub fn views_for(&self, grant: &Grant) -> Vec<StoreView> {
+        let visible = |view: StoreView| {
+            let prefixes = grant.visible_keys(&view.name, "").ok()?;
+            Some(StoreView { prefixes: grant.is_limited().then_some(prefixes), ..view })
+        };
+        self.views().into_iter().filter_map(visible).collect()
+    }
+
     pub fn views(&self) -> Vec<StoreView> {
         let view = |(name, store): (&String, &Store)| {
             let status = store.status();
@@ -197,6 +207,7 @@ impl Stores {
                     .transfer
                     .map(|it| TransferView { received_bytes: it.received, total_bytes: it.total }),
                 lag_ms: u64::try_from(status.lag.as_millis()).unwrap_or(u64::MAX),
+                prefixes: None,
             }
         };
         self.open.iter().map(view).collect()

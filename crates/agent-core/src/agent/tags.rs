@@ -3,13 +3,20 @@
 use mingle::MetaError;
 
 use super::Agent;
+use super::audit::Record;
 use crate::api::{TagsAnswer, TagsRequest};
 use crate::error::{Code, Error};
 use crate::settings::serf;
 
 impl Agent {
     /// Sets and deletes tags, until the agent stops.
-    pub async fn change_tags(&self, request: TagsRequest) -> Result<TagsAnswer, Error> {
+    pub async fn change_tags(
+        &self,
+        request: TagsRequest,
+        record: &Record,
+    ) -> Result<TagsAnswer, Error> {
+        let keys = request.set.keys().chain(&request.delete).map(String::as_str);
+        record.set_resource(Vec::from_iter(keys).join(","));
         if !self.advertises_tags {
             let detail = "this agent has no tags because of --delegate none; restart it without that \
                       flag";

@@ -2,40 +2,52 @@
 
 use std::sync::Arc;
 
-use axum::extract::{MatchedPath, Request, State};
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, Method, header};
 use axum::middleware::Next;
 use axum::response::Response;
 
 use super::parameters::Parameters;
-use super::{Consul, REPORT, Refusal};
+use super::{Consul, REPORT, Refusal, rules};
+use crate::agent::audit::Record;
 use crate::error::{Code, Error};
+use crate::listener::caller::{self, Caller};
 use crate::listener::guards::{self, only};
 use crate::listener::slots::Purpose;
 use crate::settings::access::{Access, Reach};
-use crate::settings::tokens::{Scope, Token};
+use crate::settings::grants::{Rule, Scope};
+use crate::settings::tokens::Token;
 
 pub(super) async fn guard(
     State(consul): State<Arc<Consul>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
-    let result = answer(&consul, request, next).await;
-    guards::protect(
-        result.unwrap_or_else(|error| guards::reject::<Refusal>(&consul.agent.access, error)),
-    )
+    let record = caller::record(&consul.agent, "consul", &mut request).await;
+    let result = answer(&consul, &record, request, next).await;
+    let response =
+        result.unwrap_or_else(|error| guards::reject::<Refusal>(&consul.agent.access, error));
+    caller::note_response(&record, &response);
+    guards::protect(response)
 }
 
-async fn answer(consul: &Consul, mut request: Request, next: Next) -> Result<Response, Error> {
+async fn answer(
+    consul: &Consul,
+    record: &Arc<Record>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Error> {
     let access = &consul.agent.access;
     let (token, parameters) = Parameters::parse(request.uri(), &consul.datacenter);
     let token = token_of(request.headers(), token.as_deref())?;
-    // All routes that change something concern services, so the method decides.
+    check_site(access, &request)?;
     let is_read = [Method::GET, Method::HEAD].contains(request.method());
-    let scope = if is_read { Scope::Read } else { Scope::Write };
-    check_site(access, &request).and_then(|()| access.authorize(token.as_ref(), scope))?;
+    let route = caller::route(&request);
     // A path that does not exist says so, whatever its parameters are.
-    let route = request.extensions().get().map(MatchedPath::as_str);
+    let rule = route.map_or(Some(Rule::any(Scope::Metrics)), |route| rules::of(is_read, route));
+    let rule = rule.unwrap_or(Rule::ADMIN);
+    let caller = Caller::admit(&consul.agent, record, token.as_ref(), rule)?;
+    record.set_change(!is_read && route.is_some());
     let parameters = if route.is_some() { parameters? } else { Parameters::default() };
     let purpose = match (is_read, parameters.index) {
         (true, Some(_)) => Purpose::Blocking,
@@ -44,10 +56,16 @@ async fn answer(consul: &Consul, mut request: Request, next: Next) -> Result<Res
         (false, _) => Purpose::Write,
     };
     let wait = (purpose == Purpose::Blocking).then(|| parameters.wait());
+    let grant = Arc::clone(&caller.grant);
     request.extensions_mut().insert(parameters);
+    request.extensions_mut().insert(caller);
     let response = guards::answer(request, next, purpose, wait.unwrap_or_default()).await?;
-    // A reload may have removed the token while the request waited.
-    access.authorize(token.as_ref(), scope).map(|()| response)
+    // A reload may have changed the token while the request waited. A change has happened anyway.
+    if is_read && !access.authenticate(token.as_ref())?.covers(&grant) {
+        let detail = "the token has lost permissions during this request; send it again";
+        return Err(Error::new(Code::MissingScope, detail));
+    }
+    Ok(response)
 }
 
 fn token_of(headers: &HeaderMap, parameter: Option<&str>) -> Result<Option<Token>, Error> {

@@ -10,21 +10,23 @@ mod parameters;
 mod reading;
 mod registering;
 mod response;
+mod rules;
 mod views;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
+use axum::{Extension, Router};
 use tokio::sync::oneshot;
 
 pub(crate) use self::parameters::LONGEST_WAIT;
 use crate::agent::Agent;
 use crate::error::{Code, Error};
+use crate::listener::caller::Caller;
 use crate::listener::{self, Connections};
 use crate::{output, secrets};
 
@@ -111,8 +113,10 @@ impl IntoResponse for Refusal {
             Code::TimedOut => StatusCode::GATEWAY_TIMEOUT,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        (status, output::printable(&secrets::hide(&self.0.detail))).into_response()
+        (status, Extension(self.0.code), output::printable(&secrets::hide(&self.0.detail)))
+            .into_response()
     }
 }
 
+type Calling = Extension<Caller>;
 type Answer = Result<Response, Refusal>;

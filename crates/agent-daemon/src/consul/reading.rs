@@ -6,22 +6,27 @@ use std::sync::Arc;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use mingle::Member;
-use mingle_services::Instance;
+use mingle_services::{Instance, Instances, Services};
 use serde_json::{Value, json};
 
 use super::filter::shapes::{self, Shape};
 use super::parameters::Parameters;
 use super::response::{indexed, json, list, object};
 use super::views::{self, Node};
-use super::{Answer, Consul, checks};
+use super::{Answer, Calling, Consul, checks};
 use crate::agent::services::summaries::tags_by_spelling;
 use crate::error::Error;
+use crate::settings::grants::{Grant, Resource};
 
 type Shared = State<Arc<Consul>>;
 type Asked = Extension<Parameters>;
 
 /// Lists the tags of all instances, because Traefik decides from them which services to read.
-pub(super) async fn services(State(consul): Shared, Extension(asked): Asked) -> Answer {
+pub(super) async fn services(
+    State(consul): Shared,
+    Extension(caller): Calling,
+    Extension(asked): Asked,
+) -> Answer {
     let filter = asked.filter(&shapes::ENTRY)?;
     let (services, index) = consul.names(&asked).await?;
     let mut names = Vec::new();
@@ -38,20 +43,23 @@ pub(super) async fn services(State(consul): Shared, Extension(asked): Asked) -> 
             tokio::task::yield_now().await;
         }
     }
+    names.retain(|(name, _)| caller.grant.sees(Resource::Service, name));
     Ok(indexed(index, object(names.into_iter().map(|(name, tags)| (name, json!(tags))))))
 }
 
 pub(super) async fn service(
     State(consul): Shared,
+    Extension(caller): Calling,
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
     let view = |it: &Instance, datacenter: &str, index| vec![views::entry(it, datacenter, index)];
-    each_instance(&consul, &name, &asked, &shapes::ENTRY, view).await
+    each_instance(&consul, &caller.grant, &name, &asked, &shapes::ENTRY, view).await
 }
 
 pub(super) async fn health(
     State(consul): Shared,
+    Extension(caller): Calling,
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
@@ -66,25 +74,28 @@ pub(super) async fn health(
         ];
         vec![parts.into_iter().collect()]
     };
-    each_instance(&consul, &name, &asked, &shapes::HEALTH, view).await
+    each_instance(&consul, &caller.grant, &name, &asked, &shapes::HEALTH, view).await
 }
 
 pub(super) async fn checks_of_service(
     State(consul): Shared,
+    Extension(caller): Calling,
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
     let view = |it: &Instance, _: &str, index| checks::of_service(it, index);
-    each_instance(&consul, &name, &asked, &shapes::CHECK, view).await
+    each_instance(&consul, &caller.grant, &name, &asked, &shapes::CHECK, view).await
 }
 
 async fn each_instance(
     consul: &Consul,
+    grant: &Grant,
     name: &str,
     asked: &Parameters,
     shape: &'static Shape,
     view: fn(&Instance, &str, u64) -> Vec<Value>,
 ) -> Answer {
+    grant.check_read(Resource::Service, name)?;
     let filter = asked.filter(shape)?;
     let all = consul.instances(name, asked).await?;
     let mut selected: Vec<_> = (0..all.len()).filter(|&place| asked.selects(&all[place])).collect();
@@ -110,14 +121,15 @@ pub(super) async fn nodes(State(consul): Shared, Extension(asked): Asked) -> Ans
 
 pub(super) async fn node(
     State(consul): Shared,
+    Extension(caller): Calling,
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
     let filter = asked.filter(&shapes::SERVICE)?;
     let (services, index) = consul.anything(&asked).await?;
     let view = |member: &Arc<Member>| {
-        let all = services.all();
-        let own = all.values().flat_map(|all| all.iter()).filter(|it| *it.member == name);
+        let all = visible(services, &caller.grant);
+        let own = all.iter().flat_map(|all| all.iter()).filter(|it| *it.member == name);
         let own = views::services(own.map(|it| &*it.service), &filter);
         json!({"Node": node_view(&consul, member), "Services": own})
     };
@@ -126,14 +138,16 @@ pub(super) async fn node(
 
 pub(super) async fn checks_of_node(
     State(consul): Shared,
+    Extension(caller): Calling,
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
-    checks_of_members(&consul, &asked, Some(&name), "any".to_owned()).await
+    checks_of_members(&consul, &caller.grant, &asked, Some(&name), "any".to_owned()).await
 }
 
 pub(super) async fn checks_in_state(
     State(consul): Shared,
+    Extension(caller): Calling,
     Path(state): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
@@ -142,20 +156,21 @@ pub(super) async fn checks_in_state(
         let detail = format!("{state:?} is not a state; use any, passing, warning or critical");
         return Err(Error::invalid(detail).into());
     }
-    checks_of_members(&consul, &asked, None, state).await
+    checks_of_members(&consul, &caller.grant, &asked, None, state).await
 }
 
 /// Answers with the checks of members and their instances. Each has the index of its service, because
 /// Traefik's watch fires only if the body changes.
 async fn checks_of_members(
     consul: &Consul,
+    grant: &Grant,
     asked: &Parameters,
     name: Option<&str>,
     state: String,
 ) -> Answer {
     let filter = asked.filter(&shapes::CHECK)?;
     let (services, index) = consul.anything(asked).await?;
-    let (all, services) = (Vec::from_iter(services.all().into_values()), services.clone());
+    let (all, services) = (visible(services, grant), services.clone());
     let mut places = BTreeMap::<_, Vec<_>>::new();
     for (service, instances) in all.iter().enumerate() {
         for (place, instance) in instances.iter().enumerate() {
@@ -178,6 +193,11 @@ async fn checks_of_members(
         checks
     });
     Ok(indexed(index, list(items, filter)))
+}
+
+fn visible(services: &Services, grant: &Grant) -> Vec<Instances> {
+    let all = services.all().into_iter();
+    all.filter(|(name, _)| grant.sees(Resource::Service, name)).map(|(_, all)| all).collect()
 }
 
 /// Returns the selected members that have not left.

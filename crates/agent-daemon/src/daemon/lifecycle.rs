@@ -23,11 +23,12 @@ use super::otel::{Export, Exporting};
 use super::server::{Ports, Server};
 use super::signals::{Hangups, Signal, Signals};
 use super::{joining, logging, ready, supervisor};
+use crate::agent::audit::Audit;
 use crate::agent::handlers::{ContactRequest, Handlers};
 use crate::agent::logs::Logs;
 use crate::agent::reload::{Changing, Source, reload};
 use crate::agent::stores::Stores;
-use crate::agent::{Agent, Security, findings, moved};
+use crate::agent::{Agent, Security, findings, moved, targets};
 use crate::api::LeaveAnswer;
 use crate::exit::{self, Failure};
 use crate::listener::{self, Connections};
@@ -98,10 +99,15 @@ async fn serve(
     }
     let listener = listen(plan).await?;
     let ports = Ports::bind(&plan.services, &plan.access).await?.with_rpc(&plan.serf).await?;
+    let ports = ports.with_http(plan).await?;
     let (cluster, hold) = start(plan, gossip).await?;
+    if let (Some(address), Advertised::Serf(_)) = (ports.metrics(), &plan.advertised) {
+        targets::announce(&cluster, address).await?;
+    }
     let ((leave, requests), (contact, contact_requests)) =
         (mpsc::channel(1), mpsc::unbounded_channel());
     let agent = Arc::new(Agent {
+        metrics: ports.metrics(),
         dns: ports.dns(),
         consul_api: ports.consul(),
         serf_rpc: ports.rpc(),
@@ -175,7 +181,9 @@ async fn open(
         tags_file: plan.serf.tags_file.clone(),
         own_ip: has_own_ip.then_some(ip),
         stores,
+        http_socket: plan.http_socket.clone(),
         access: Arc::clone(&plan.access),
+        audit: Audit::new(plan.audit_log),
         ..base
     })
 }

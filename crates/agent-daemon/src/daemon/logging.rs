@@ -12,6 +12,7 @@ use tracing_subscriber::filter::{FilterFn, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::agent::audit;
 use crate::agent::logs::{Logs, SetLevel, filter};
 use crate::daemon::logfmt::Logfmt;
 use crate::daemon::otel::Export;
@@ -69,8 +70,11 @@ fn events_up_to(level: LogLevel) -> FilterFn<impl Fn(&Metadata<'_>) -> bool> {
     let is_wanted = move |target: &str| {
         level == LevelFilter::TRACE || !["openraft", "h2::"].iter().any(|it| target.starts_with(it))
     };
-    filter_fn(move |it| it.is_event() && *it.level() <= level && is_wanted(it.target()))
-        .with_max_level_hint(level)
+    let is_logged = move |it: &Metadata<'_>| {
+        it.target() == audit::TARGET || *it.level() <= level && is_wanted(it.target())
+    };
+    filter_fn(move |it| it.is_event() && is_logged(it))
+        .with_max_level_hint(level.max(LevelFilter::INFO))
 }
 
 /// The process's stderr. Reports dropped lines when the queue is empty again.

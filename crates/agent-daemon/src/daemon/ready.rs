@@ -19,6 +19,8 @@ pub(crate) fn json(agent: &Agent) -> String {
         address: cluster.local().address(),
         gossip: cluster.local_addr(),
         http: agent.http.to_string(),
+        http_socket: agent.http_socket.as_ref().map(ToString::to_string),
+        metrics: agent.metrics,
         dns: agent.dns,
         consul_api: agent.consul_api.as_ref().map(ToString::to_string),
         serf_rpc: agent.serf_rpc,
@@ -36,6 +38,10 @@ struct Ready<'a> {
     address: SocketAddr,
     gossip: SocketAddr,
     http: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    http_socket: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metrics: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
     dns: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,6 +73,12 @@ pub(crate) fn text(agent: &Agent) -> String {
         let _ = writeln!(text, "  URL     {}", escape(&url));
     }
     let _ = writeln!(text, "  HTTP    {}", http(agent));
+    if let Some(place) = &agent.http_socket {
+        let _ = writeln!(text, "  HTTP    {} (this user only)", escape(&place.to_string()));
+    }
+    if let Some(address) = agent.metrics {
+        let _ = writeln!(text, "  metrics http://{address}/metrics (without a token)");
+    }
     if let Some(address) = agent.dns {
         let _ = writeln!(text, "  DNS     {address} (UDP and TCP)");
     }

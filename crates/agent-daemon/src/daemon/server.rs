@@ -13,6 +13,7 @@ use crate::exit::Failure;
 use crate::listener::{self, Connections};
 use crate::settings::access::Access;
 use crate::settings::endpoint::ListenAddress;
+use crate::settings::plan::Plan;
 use crate::settings::serf::SerfArgs;
 use crate::settings::services::ServiceArgs;
 use crate::{consul, dns, http, output, serf_rpc};
@@ -24,6 +25,8 @@ pub(crate) struct Ports {
     /// The listener for Consul's clients, and the name of the datacenter.
     consul: Option<(Connections, String)>,
     rpc: Option<serf_rpc::Port>,
+    socket: Option<Connections>,
+    metrics: Option<Connections>,
 }
 
 impl Ports {
@@ -50,6 +53,32 @@ impl Ports {
             self.rpc = Some(bound.map_err(|error| refusal("--serf-rpc", address, &error))?);
         }
         Ok(self)
+    }
+
+    pub(crate) async fn with_http(mut self, plan: &Plan) -> Result<Self, Failure> {
+        if let Some(place) = &plan.http_socket {
+            let bound = listener::bind(place, Arc::clone(&plan.access)).await;
+            self.socket = Some(bound.map_err(|error| {
+                let reason = output::reason(&error);
+                Failure::Failed(format!(
+                    "can't listen on {place}: {reason}; choose another path with --http-socket"
+                ))
+            })?);
+        }
+        if let Some(address) = plan.metrics {
+            let place = ListenAddress::Address(address);
+            let bound = listener::bind(&place, Arc::clone(&plan.access)).await;
+            let connections = bound.map_err(|error| refusal("--metrics", address, &error))?;
+            self.metrics = Some(connections.for_metrics());
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn metrics(&self) -> Option<SocketAddr> {
+        match self.metrics.as_ref()?.place() {
+            ListenAddress::Address(address) => Some(*address),
+            ListenAddress::Socket(_) => None,
+        }
     }
 
     pub(crate) fn rpc(&self) -> Option<SocketAddr> {
@@ -83,27 +112,35 @@ pub(crate) struct Server {
     agent: Arc<Agent>,
     front_ends: JoinSet<()>,
     /// Dropping these stops the front ends.
-    running: [oneshot::Sender<()>; 4],
+    running: Vec<oneshot::Sender<()>>,
 }
 
 impl Server {
     pub(crate) fn start(connections: Connections, ports: Ports, agent: Arc<Agent>) -> Self {
         agent.start();
-        let [(first, http), (second, consul), (third, dns), (fourth, rpc)] =
-            [(); 4].map(|()| oneshot::channel());
-        let mut front_ends = JoinSet::new();
-        front_ends.spawn(http::serve(connections, Arc::clone(&agent), http).boxed());
+        let (mut front_ends, mut running) = (JoinSet::new(), Vec::new());
+        let mut stop = || {
+            let (sender, receiver) = oneshot::channel();
+            running.push(sender);
+            receiver
+        };
+        for connections in [connections].into_iter().chain(ports.socket) {
+            front_ends.spawn(http::serve(connections, Arc::clone(&agent), stop()).boxed());
+        }
+        if let Some(connections) = ports.metrics {
+            front_ends.spawn(http::serve_metrics(connections, Arc::clone(&agent), stop()).boxed());
+        }
         if let Some((connections, datacenter)) = ports.consul {
             front_ends
-                .spawn(consul::serve(connections, Arc::clone(&agent), datacenter, consul).boxed());
+                .spawn(consul::serve(connections, Arc::clone(&agent), datacenter, stop()).boxed());
         }
         if let Some(sockets) = ports.dns {
-            front_ends.spawn(sockets.serve(Arc::clone(&agent), dns).boxed());
+            front_ends.spawn(sockets.serve(Arc::clone(&agent), stop()).boxed());
         }
         if let Some(port) = ports.rpc {
-            front_ends.spawn(port.serve(Arc::clone(&agent), rpc).boxed());
+            front_ends.spawn(port.serve(Arc::clone(&agent), stop()).boxed());
         }
-        Self { agent, front_ends, running: [first, second, third, fourth] }
+        Self { agent, front_ends, running }
     }
 
     /// Accepts no further requests, ends all event streams, and waits for the requests in progress.

@@ -1,7 +1,6 @@
 //! The keys of all members.
 
 use axum::extract::State;
-use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 
@@ -62,14 +61,10 @@ pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Respo
         Problems
     )
 ))]
-pub(super) async fn rotate(
-    State(agent): AgentState,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Error> {
+pub(super) async fn rotate(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let RotationRequest { compromised } = body.read("the body is not a rotation; send {}")?;
     let mut steps = cluster_keys::rotate(&agent, compromised)?;
     let steps = stream::poll_fn(move |context| steps.poll_recv(context));
     let texts = steps.map(|step| events::text(&StreamEvent::Rotation(Box::new(step))));
-    Ok(events::answer(&agent, &headers, events::with_keep_alive(&agent.followers, texts)))
+    Ok(events::answer(events::with_keep_alive(&agent.followers, texts)))
 }

@@ -1,14 +1,17 @@
 //! Founds the council, shows it, and changes its voters.
 
 use std::mem;
+use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use super::body::Body;
-use super::parameters::{AgentState, Name, named};
+use super::parameters::{AgentState, Calling, Name, named};
 use super::response::json;
+use crate::agent::Agent;
 use crate::agent::council::{self, Change};
 #[cfg(test)]
 use crate::api::council::BacklogView;
@@ -16,8 +19,10 @@ use crate::api::council::{CouncilView, HeldView, InitRequest, RECOVERY_RISK, Rec
 #[cfg(test)]
 use crate::api::problem_docs::Problems;
 use crate::error::Error;
+use crate::listener::caller::Caller;
 use crate::listener::pieces::JSON;
 use crate::output::JsonList;
+use crate::settings::grants::{Grant, Resource};
 
 /// Returns the voters, the Raft leader, and all lock holders and waiters.
 ///
@@ -27,9 +32,26 @@ use crate::output::JsonList;
     path = "/v1/council",
     responses((status = 200, description = "The council", body = CouncilView), Problems)
 ))]
-pub(super) async fn status(State(agent): AgentState) -> Result<Response, Error> {
-    let (view, next) = council::status(&agent.cluster, &agent.council).await?;
-    Ok(if next.is_some() { in_pages(view, council::pages(next)) } else { json(&view) })
+pub(super) async fn status(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+) -> Result<Response, Error> {
+    visible_status(&agent, caller.grant).await
+}
+
+async fn visible_status(agent: &Agent, grant: Arc<Grant>) -> Result<Response, Error> {
+    let (mut view, next) = council::status(&agent.cluster, &agent.council).await?;
+    view.runs.retain(|run| grant.sees(Resource::Lock, &run.name));
+    let visible = move |mut page: Vec<HeldView>| {
+        page.retain(|held| grant.sees(Resource::Lock, &held.name));
+        page
+    };
+    view.held = visible(view.held);
+    Ok(if next.is_some() {
+        in_pages(view, council::pages(next).map_ok(visible))
+    } else {
+        json(&view)
+    })
 }
 
 /// Continues the holders of a view while the client reads. If the leader fails, the response breaks
@@ -56,10 +78,15 @@ fn in_pages(
     request_body = InitRequest,
     responses((status = 200, description = "The new council", body = CouncilView), Problems)
 ))]
-pub(super) async fn init(agent: AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn init(
+    agent: AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let InitRequest { voters } =
         body.read("the body is not a list of voters; send {\"voters\": [\"a\", \"b\", \"c\"]}")?;
-    change(agent, Change::Found(voters)).await
+    caller.record.set_resource(voters.join(","));
+    change(agent, caller, Change::Found(voters)).await
 }
 
 /// Makes a member a voter, or replaces a voter that has lost its disk.
@@ -72,8 +99,12 @@ pub(super) async fn init(agent: AgentState, body: Body) -> Result<Response, Erro
     params(("name" = String, Path, description = "The member name")),
     responses((status = 200, description = "The changed council", body = CouncilView), Problems)
 ))]
-pub(super) async fn add_voter(agent: AgentState, name: Name) -> Result<Response, Error> {
-    change(agent, Change::AddVoter(named(name)?)).await
+pub(super) async fn add_voter(
+    agent: AgentState,
+    Extension(caller): Calling,
+    name: Name,
+) -> Result<Response, Error> {
+    change(agent, caller, Change::AddVoter(named(name)?)).await
 }
 
 /// Returns the progress of adding a voter.
@@ -96,8 +127,12 @@ pub(super) async fn backlog(State(agent): AgentState, name: Name) -> Result<Resp
     params(("name" = String, Path, description = "The name of the voter")),
     responses((status = 200, description = "The changed council", body = CouncilView), Problems)
 ))]
-pub(super) async fn remove_voter(agent: AgentState, name: Name) -> Result<Response, Error> {
-    change(agent, Change::RemoveVoter(named(name)?)).await
+pub(super) async fn remove_voter(
+    agent: AgentState,
+    Extension(caller): Calling,
+    name: Name,
+) -> Result<Response, Error> {
+    change(agent, caller, Change::RemoveVoter(named(name)?)).await
 }
 
 /// Recovers the council after a permanent loss of quorum.
@@ -110,16 +145,20 @@ pub(super) async fn remove_voter(agent: AgentState, name: Name) -> Result<Respon
     request_body = RecoverRequest,
     responses((status = 200, description = "The new council", body = CouncilView), Problems)
 ))]
-pub(super) async fn recover(agent: AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn recover(
+    agent: AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let usage = format!("{RECOVERY_RISK}; send {{\"accept_loss\": true}} to accept that");
     if !body.read::<RecoverRequest>(&usage)?.accept_loss {
         return Err(Error::invalid(usage));
     }
-    change(agent, Change::Recover).await
+    change(agent, caller, Change::Recover).await
 }
 
 /// Makes a change, and returns the council after it.
-async fn change(agent: AgentState, change: Change) -> Result<Response, Error> {
+async fn change(agent: AgentState, caller: Caller, change: Change) -> Result<Response, Error> {
     council::change(&agent.council, change).await?;
-    status(agent).await
+    visible_status(&agent, caller.grant).await
 }

@@ -1,9 +1,7 @@
 //! The responses that stream server-sent events.
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::iter;
-use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, header};
@@ -18,30 +16,16 @@ use crate::api::{GapEvent, StreamEvent};
 use crate::error::Error;
 use crate::listener::guards::EVENTS;
 use crate::listener::pieces::{self, Text};
-use crate::settings::tokens::{Scope, Token};
 
 /// By default, nginx holds a response back until its buffer is full.
 const UNBUFFERED: (HeaderName, &str) = (HeaderName::from_static("x-accel-buffering"), "no");
 /// The header with the id of the last event that a client has received.
 pub(super) const LAST_EVENT_ID: &str = "last-event-id";
 
-/// Returns a response that streams server-sent events. The stream ends when a reload removes the
-/// token that the client has sent, or lowers its scope.
-pub(super) fn answer(
-    agent: &Agent,
-    headers: &HeaderMap,
-    events: impl Stream<Item = Bytes> + Send + 'static,
-) -> Response {
-    let given = token(headers);
-    let access = Arc::clone(&agent.access);
-    let first = access.scope_of(given.as_ref()).unwrap_or(Scope::Admin);
-    let events = events.take_while(move |_| ready(access.scope_of(given.as_ref()) >= Some(first)));
+/// Returns a response that streams server-sent events.
+pub(super) fn answer(events: impl Stream<Item = Bytes> + Send + 'static) -> Response {
     let body = Body::from_stream(events.map(Ok::<_, Infallible>));
     ([(header::CONTENT_TYPE, EVENTS), UNBUFFERED], body).into_response()
-}
-
-pub(super) fn token(headers: &HeaderMap) -> Option<Token> {
-    Token::in_header(headers.get(header::AUTHORIZATION)?.to_str().ok()?)
 }
 
 /// The gap of a client that has reconnected.
@@ -57,12 +41,11 @@ fn beginning(headers: &HeaderMap, gap: &StreamEvent, first: Option<&StreamEvent>
 
 /// Streams the events from now on. It begins with `still`, so that the client has an id at once.
 pub(super) fn from_now_on(
-    agent: &Agent,
     headers: &HeaderMap,
     events: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Response {
     let first = beginning(headers, &GAP, Some(&StreamEvent::Still));
-    answer(agent, headers, stream::iter([first]).chain(events))
+    answer(stream::iter([first]).chain(events))
 }
 
 /// Streams a state and then its changes. Each text has whole events. A client that reconnects gets
@@ -77,7 +60,7 @@ pub(super) fn follow(
     let texts = texts.inspect(move |_| _ = &permit);
     let events = stream::iter([beginning(headers, gap, None)])
         .chain(with_keep_alive(&agent.followers, texts));
-    Ok(answer(agent, headers, events))
+    Ok(answer(events))
 }
 
 /// Returns the bytes of each event.

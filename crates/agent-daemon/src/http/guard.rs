@@ -1,27 +1,35 @@
 //! Checks every request before it reaches a handler: its token, and the site that it comes from.
 
+use std::future::ready;
+use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
+use futures_util::StreamExt as _;
 use tracing::field::Empty;
 use tracing::{Instrument, Span, info_span};
 
 use super::parameters::AgentState;
-use super::scopes;
+use super::rules;
+use crate::agent::Agent;
+use crate::agent::audit::Record;
 use crate::api::council::MAX_ADDITION;
 use crate::error::{Code, Error};
+use crate::listener::caller::{self, Caller};
 use crate::listener::guards::{self, only};
 use crate::listener::slots::Purpose;
 use crate::settings::access::{Access, Reach};
-use crate::settings::tokens::{Scope, Token};
+use crate::settings::grants::{Rule, Scope};
+use crate::settings::tokens::Token;
 
 /// Rejects requests without the token or from other web sites, and limits the time for the others.
 pub(super) async fn guard(State(agent): AgentState, request: Request, next: Next) -> Response {
     let span = span(&request);
-    let response = answer(&agent.access, request, next).instrument(span.clone()).await;
+    let response = answer(&agent, request, next).instrument(span.clone()).await;
     // OpenTelemetry has only signed integers.
     span.record("http.response.status_code", i64::from(response.status().as_u16()));
     response
@@ -32,14 +40,7 @@ pub(super) async fn guard(State(agent): AgentState, request: Request, next: Next
 /// response begins.
 fn span(request: &Request) -> Span {
     let route = request.extensions().get().map_or("elsewhere", MatchedPath::as_str);
-    let method = match *request.method() {
-        Method::GET => "GET",
-        Method::HEAD => "HEAD",
-        Method::POST => "POST",
-        Method::PUT => "PUT",
-        Method::DELETE => "DELETE",
-        _ => "_OTHER",
-    };
+    let method = caller::method(request);
     info_span!(
         "request",
         otel.name = format!("{method} {route}"),
@@ -50,19 +51,46 @@ fn span(request: &Request) -> Span {
     )
 }
 
-async fn answer(access: &Access, request: Request, next: Next) -> Response {
-    let (purpose, wait) = (purpose(&request), wait(&request));
-    let result = match check(access, &request) {
-        Ok(()) => guards::answer(request, next, purpose, wait).await,
-        Err(error) => Err(error),
-    };
-    let mut response = result.unwrap_or_else(|error| guards::reject::<Error>(access, error));
+async fn answer(agent: &Agent, mut request: Request, next: Next) -> Response {
+    let record = caller::record(agent, "http", &mut request).await;
+    let result = admit(agent, &record, request, next).await;
+    let mut response = result.unwrap_or_else(|error| guards::reject::<Error>(&agent.access, error));
+    caller::note_response(&record, &response);
     if response.status() == StatusCode::UNAUTHORIZED {
         response
             .headers_mut()
             .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
     }
     guards::protect(response)
+}
+
+async fn admit(
+    agent: &Agent,
+    record: &Arc<Record>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Error> {
+    check(&agent.access, &request)?;
+    let (purpose, wait) = (purpose(&request), wait(&request));
+    if OPEN.contains(&request.uri().path()) {
+        record.set_token("-");
+        return guards::answer(request, next, purpose, wait).await;
+    }
+    let token = only(request.headers(), &header::AUTHORIZATION)?.and_then(Token::in_header);
+    let (method, route) = (request.method(), caller::route(&request));
+    // Any token may learn that a path does not exist.
+    let rule = route.map_or(Some(Rule::any(Scope::Metrics)), |route| rules::of(method, route));
+    let caller = Caller::admit(agent, record, token.as_ref(), rule.unwrap_or(Rule::ADMIN))?;
+    record.set_change(route.is_some_and(|route| rules::is_change(method, route)));
+    let (access, grant) = (Arc::clone(&agent.access), Arc::clone(&caller.grant));
+    request.extensions_mut().insert(caller);
+    let response = guards::answer(request, next, purpose, wait).await?;
+    if !guards::is_stream(&response) {
+        return Ok(response);
+    }
+    // A stream ends when a reload takes permissions from its token.
+    let is_granted = move |_: &_| ready(access.still_grants(token.as_ref(), &grant));
+    Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_while(is_granted))))
 }
 
 /// Returns the time that a request may take beyond the usual limit.
@@ -101,7 +129,7 @@ const OPEN: [&str; 2] = ["/healthz", "/readyz"];
 /// Paths that other sites, such as a dashboard, may link to.
 const LINKED: [&str; 4] = ["/", "/healthz", "/metrics", "/readyz"];
 
-/// Rejects requests without the token, and those that a page of another site has started.
+/// Rejects requests that a page of another site has started.
 ///
 /// Such a page can send requests from the browser of a user who has access, and the browser adds
 /// the token. It cannot forge these headers, however: `Host` reveals a foreign name that resolves
@@ -121,10 +149,6 @@ fn check(access: &Access, request: &Request) -> Result<(), Error> {
     if origin.is_some() && own(origin, access) != host {
         return forbid("the Origin header names another site; send the request without it");
     }
-    if !OPEN.contains(&request.uri().path()) {
-        let given = only(headers, &header::AUTHORIZATION)?.and_then(Token::in_header);
-        access.authorize(given.as_ref(), needed(request))?;
-    }
     // Another site cannot read the response, but its requests would still cost the agent work.
     let is_linked = LINKED.contains(&request.uri().path());
     let is_linked = is_linked && [Method::GET, Method::HEAD].contains(method);
@@ -135,14 +159,6 @@ fn check(access: &Access, request: &Request) -> Result<(), Error> {
         );
     }
     Ok(())
-}
-
-/// Returns the scope that a request needs. Any token may learn that a path does not exist.
-fn needed(request: &Request) -> Scope {
-    let Some(route) = request.extensions().get().map(MatchedPath::as_str) else {
-        return Scope::Read;
-    };
-    scopes::of(request.method(), route).unwrap_or(Scope::Admin)
 }
 
 /// Returns the host of an `Origin`, if its scheme is one that the agent's own page can have.

@@ -1,10 +1,11 @@
 //! The agent itself, its statistics and its tags.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 
 use super::body::Body;
-use super::parameters::AgentState;
+use super::parameters::{AgentState, Calling};
 use super::response::json;
 use crate::agent::views;
 #[cfg(test)]
@@ -21,8 +22,8 @@ use crate::listener::pieces::JSON;
     path = "/v1/self",
     responses((status = 200, description = "The agent itself", body = SelfView), Problems)
 ))]
-pub(crate) async fn itself(State(agent): AgentState) -> Response {
-    json(&agent.describe().await)
+pub(crate) async fn itself(State(agent): AgentState, Extension(caller): Calling) -> Response {
+    json(&agent.describe_for(&caller.grant).await)
 }
 
 /// Lists all counters and gauges.
@@ -51,11 +52,15 @@ pub(super) async fn stats(State(agent): AgentState) -> Response {
         Problems
     )
 ))]
-pub(super) async fn tags(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn tags(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let request: TagsRequest = body.read(
         "the body is not a tag change; send {\"set\": {\"role\": \"web\"}, \"delete\": [\"dc\"]}",
     )?;
-    Ok(json(&agent.change_tags(request).await?))
+    Ok(json(&agent.change_tags(request, &caller.record).await?))
 }
 
 /// Returns the `OpenAPI` 3.1 document for this API.

@@ -1,11 +1,12 @@
 //! Jobs that must succeed once in each period.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 
 use super::body::Body;
 use super::leases::{selection, ticket};
-use super::parameters::{self, AgentState, Name, Pairs, named};
+use super::parameters::{self, AgentState, Calling, Name, Pairs, named};
 use super::response::json;
 use crate::agent::jobs;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use crate::api::council::{ForgottenView, JobView, RunRequest, RunView};
 #[cfg(test)]
 use crate::api::problem_docs::Problems;
 use crate::error::Error;
+use crate::settings::grants::Resource;
 use crate::settings::period::Period;
 
 /// Returns a job's current time slot, according to the voters' clocks.
@@ -32,14 +34,17 @@ use crate::settings::period::Period;
 ))]
 pub(super) async fn inquire(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
 ) -> Result<Response, Error> {
+    let name = named(name)?;
+    caller.grant.check_write(Resource::Lock, &name)?;
     let [period, zone] = parameters::read(query, ["period", "time_zone"])?;
     let period =
         period.ok_or_else(|| Error::invalid("give the length of a slot, as in ?period=day"))?;
     let period = Period::parse(&period, zone.as_deref()).map_err(Error::invalid)?;
-    Ok(json(&jobs::inquire(&agent.council, &named(name)?, &period).await?))
+    Ok(json(&jobs::inquire(&agent.council, &name, &period).await?))
 }
 
 /// Deletes a job's run history and time zone.
@@ -68,8 +73,12 @@ pub(super) async fn forget(State(agent): AgentState, name: Name) -> Result<Respo
     ),
     responses((status = 200, description = "The number of jobs", body = ForgottenView), Problems)
 ))]
-pub(super) async fn forget_all(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
-    Ok(json(&jobs::forget_all(&agent.council, &selection(query)?).await?))
+pub(super) async fn forget_all(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    query: Pairs,
+) -> Result<Response, Error> {
+    Ok(json(&jobs::forget_all(&agent.council, &selection(query, &caller)?).await?))
 }
 
 /// Reports the start or the result of a job run.
@@ -87,10 +96,13 @@ pub(super) async fn forget_all(State(agent): AgentState, query: Pairs) -> Result
 ))]
 pub(super) async fn report(
     State(agent): AgentState,
+    Extension(caller): Calling,
     text: Name,
     body: Body,
 ) -> Result<Response, Error> {
+    let ticket = ticket(text, &caller)?;
+    caller.record.set_lease(ticket);
     let request =
         body.explain(r#"{"slot": {"start_ms": 0, "period_ms": 1000}, "succeeded": true}"#)?;
-    Ok(json(&jobs::report(&agent.council, ticket(text)?, request).await?))
+    Ok(json(&jobs::report(&agent.council, ticket, request).await?))
 }

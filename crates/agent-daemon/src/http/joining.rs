@@ -1,10 +1,11 @@
 //! Requests to join, to leave, and to mark a dead member as left.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 
 use super::body::Body;
-use super::parameters::AgentState;
+use super::parameters::{AgentState, Calling};
 use super::response::json;
 use crate::agent::joining;
 #[cfg(test)]
@@ -30,10 +31,14 @@ use crate::error::Error;
         Problems
     )
 ))]
-pub(crate) async fn join(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(crate) async fn join(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let request: JoinRequest = body
         .read("the body is not a list of addresses; send {\"addresses\": [\"10.0.0.1:7946\"]}")?;
-    Ok(json(&joining::join(&agent.cluster, request.addresses).await?))
+    Ok(json(&joining::join_for(&agent.cluster, request.addresses, &caller.record).await?))
 }
 
 /// Leaves the cluster gracefully and stops the agent.
@@ -92,11 +97,16 @@ pub(super) async fn announce_leaving(
         Problems
     )
 ))]
-pub(super) async fn force_leave(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn force_leave(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let request: ForceLeaveRequest = body.read(
         "the body has no member name, or an invalid field; send {\"name\": \"db-3\"} or \
          {\"name\": \"db-3\", \"prune\": true}",
     )?;
+    caller.record.set_resource(&request.name);
     Ok(json(&joining::force_leave(&agent.cluster, request).await?))
 }
 
@@ -115,11 +125,14 @@ pub(super) async fn force_leave(State(agent): AgentState, body: Body) -> Result<
 ))]
 pub(super) async fn force_leave_batch(
     State(agent): AgentState,
+    Extension(caller): Calling,
     body: Body,
 ) -> Result<Response, Error> {
     let request: ForceLeaveBatchRequest = body.read(
         "the body has an invalid field; send {\"names\": [\"db-3\", \"db-4\"]} or \
          {\"dead_for_ms\": 3600000}",
     )?;
+    let dead = request.dead_for_ms.map(|time| format!("all dead for {time} ms"));
+    caller.record.set_resource(dead.unwrap_or_else(|| request.names.join(",")));
     Ok(json(&joining::force_leave_batch(&agent.cluster, request).await?))
 }

@@ -12,7 +12,7 @@ use mingle_council::{Error as CouncilError, Name, Selection, Ticket};
 
 use super::body::Body;
 use super::events;
-use super::parameters::{self, AgentState, Pairs, named};
+use super::parameters::{self, AgentState, Calling, Pairs, named};
 use super::response::json;
 use crate::agent::council;
 #[cfg(test)]
@@ -21,8 +21,10 @@ use crate::api::council::{HolderState, LeaseView, RevokedView};
 use crate::api::problem_docs::Problems;
 use crate::api::{Nothing, StreamEvent};
 use crate::error::{Code, Error};
+use crate::listener::caller::Caller;
 use crate::listener::guards;
 use crate::listener::slots::{Purpose, Slot};
+use crate::settings::grants::Resource;
 
 /// The kind and the name in the path of a request.
 type Place = Result<Path<(String, String)>, PathRejection>;
@@ -52,12 +54,14 @@ type Place = Result<Path<(String, String)>, PathRejection>;
 ))]
 pub(super) async fn holder(
     State(agent): AgentState,
+    Extension(caller): Calling,
     place: Place,
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
     let [among, watch] = parameters::read(query, ["among", "watch"])?;
     let (council, name) = (&agent.council, name(place, among)?);
+    caller.grant.check_read(Resource::Lock, &name.text)?;
     if !parameters::flag("watch", watch.as_deref())? {
         return Ok(json(&council::holder(council, &name).await?));
     }
@@ -98,20 +102,22 @@ pub(super) async fn holder(
 ))]
 pub(super) async fn acquire(
     State(agent): AgentState,
+    Extension(caller): Calling,
     place: Place,
     query: Pairs,
-    headers: HeaderMap,
     Extension(slot): Extension<Arc<Slot>>,
     body: Body,
 ) -> Result<Response, Error> {
     body.is_empty_for("acquire")?;
     let [among, ttl, value, wait] = parameters::read(query, ["among", "ttl", "value", "wait"])?;
-    let mut request = agent.council.acquire(name(place, among)?).value(value.unwrap_or_default());
+    let (name, record) = (name(place, among)?, caller.record);
+    caller.grant.check_write(Resource::Lock, &name.text)?;
+    let mut request = agent.council.acquire(name).value(value.unwrap_or_default());
     if let Some(ttl) = parameters::time("ttl", ttl.as_deref())? {
         request = request.ttl(ttl);
     }
     if !parameters::flag("wait", wait.as_deref())? {
-        return Ok(json(&council::try_acquire(request).await?));
+        return Ok(json(&council::try_acquire(request, &record).await?));
     }
     let lock = match slot.use_for(Purpose::LockWait) {
         Ok(()) => request.into_future().boxed(),
@@ -121,9 +127,11 @@ pub(super) async fn acquire(
             Err(error) => return Err(error.into()),
         },
     };
-    let turn = lock.map(|lock| events::text(&StreamEvent::Turn(Box::new(council::turn(lock)))));
+    record.defer();
+    let turn = lock.map(move |lock| council::turn(lock, &record));
+    let turn = turn.map(|turn| events::text(&StreamEvent::Turn(Box::new(turn))));
     let events = events::with_keep_alive(&agent.followers, stream::once(turn));
-    Ok(events::answer(&agent, &headers, events))
+    Ok(events::answer(events))
 }
 
 /// Renews a lease through any agent.
@@ -137,9 +145,10 @@ pub(super) async fn acquire(
 ))]
 pub(super) async fn renew(
     State(agent): AgentState,
+    Extension(caller): Calling,
     text: parameters::Name,
 ) -> Result<Response, Error> {
-    let ticket = ticket(text)?;
+    let ticket = ticket(text, &caller)?;
     Ok(json(&council::renew(&agent.council, ticket).await?))
 }
 
@@ -155,9 +164,12 @@ pub(super) async fn renew(
 ))]
 pub(super) async fn release(
     State(agent): AgentState,
+    Extension(caller): Calling,
     text: parameters::Name,
 ) -> Result<Response, Error> {
-    council::release(&agent.council, ticket(text)?).await?;
+    let ticket = ticket(text, &caller)?;
+    caller.record.set_lease(ticket);
+    council::release(&agent.council, ticket).await?;
     Ok(json(&Nothing {}))
 }
 
@@ -198,20 +210,27 @@ pub(super) async fn revoke(
     ),
     responses((status = 200, description = "The number of leases, and when they expire", body = RevokedView), Problems)
 ))]
-pub(super) async fn revoke_all(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
-    Ok(json(&council::revoke_all(&agent.council, &selection(query)?).await?))
+pub(super) async fn revoke_all(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    query: Pairs,
+) -> Result<Response, Error> {
+    Ok(json(&council::revoke_all(&agent.council, &selection(query, &caller)?).await?))
 }
 
-pub(super) fn selection(query: Pairs) -> Result<Selection, Error> {
+pub(super) fn selection(query: Pairs, caller: &Caller) -> Result<Selection, Error> {
     let selection = match parameters::read(query, ["member", "prefix"])? {
         [Some(member), Some(prefix)] => Some(Selection::member(member).with_prefix(prefix)),
         [member, prefix] => member.map(Selection::member).or_else(|| prefix.map(Selection::prefix)),
     };
     let usage = "give a member, a prefix or both, each of 1 to 255 bytes";
+    let selection = selection.inspect(|it| caller.record.set_resource(it));
     selection.filter(Selection::is_valid).ok_or_else(|| Error::invalid(usage))
 }
 
-pub(super) fn ticket(text: parameters::Name) -> Result<Ticket, Error> {
+/// Parses a ticket. Only the client that has acquired a lease knows it, so it needs no check of its name.
+pub(super) fn ticket(text: parameters::Name, caller: &Caller) -> Result<Ticket, Error> {
+    caller.grant.check_any_write(Resource::Lock)?;
     named(text)?.parse().map_err(|_| {
         Error::invalid("the ticket is invalid; use the ticket returned with the lease")
     })

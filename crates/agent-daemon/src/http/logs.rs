@@ -53,7 +53,7 @@ pub(super) async fn follow(
     let follower = agent.logs.follow(filter(level))?;
     let events =
         stream::unfold(follower, async |mut follower| Some((follower.next().await?, follower)));
-    Ok(events::from_now_on(&agent, &headers, events::encoded(events)))
+    Ok(events::from_now_on(&headers, events::encoded(events)))
 }
 
 fn level(query: Pairs) -> Result<LogLevel, Error> {

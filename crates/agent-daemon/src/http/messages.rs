@@ -1,5 +1,6 @@
 //! Sends and receives user events and queries.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -7,7 +8,7 @@ use futures_util::stream;
 
 use super::body::{self, Body};
 use super::events;
-use super::parameters::{self, AgentState, Pairs};
+use super::parameters::{self, AgentState, Calling, Pairs};
 use super::response::json;
 #[cfg(test)]
 use crate::api::EventAnswer;
@@ -15,8 +16,8 @@ use crate::api::EventAnswer;
 use crate::api::problem_docs::Problems;
 use crate::api::{AnswerRequest, EventRequest, MAX_PAYLOAD, Nothing, QueryRequest};
 use crate::error::Error;
+use crate::settings::grants::{Resource, Rule};
 use crate::settings::handlers::{EventType, USER};
-use crate::settings::tokens::Scope;
 
 /// The longest request body with a payload, in bytes. JSON can need six bytes for each byte of a
 /// payload.
@@ -37,10 +38,15 @@ pub(super) const MAX_BODY: usize = 6 * MAX_PAYLOAD + body::MAX_BODY;
         Problems
     )
 ))]
-pub(super) async fn send(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn send(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let request: EventRequest = body.read(
         "the body is not an event; send {\"name\": \"deploy\", \"payload\": \"version 2\"}",
     )?;
+    caller.check_write(Resource::Event, &request.name)?;
     Ok(json(&agent.messages.send(request).await?))
 }
 
@@ -71,17 +77,18 @@ pub(super) async fn send(State(agent): AgentState, body: Body) -> Result<Respons
 ))]
 pub(super) async fn ask(
     State(agent): AgentState,
-    headers: HeaderMap,
+    Extension(caller): Calling,
     body: Body,
 ) -> Result<Response, Error> {
     let request: QueryRequest =
         body.read("the body is not a query; send {\"name\": \"load\", \"tags\": [\"role=web\"]}")?;
+    caller.check_write(Resource::Event, &request.name)?;
     if request.name.starts_with(mingle::serf::INTERNAL) {
-        agent.access.authorize(events::token(&headers).as_ref(), Scope::Admin)?;
+        caller.grant.admit(Rule::ADMIN)?;
     }
     let query = agent.messages.ask(request).await?;
     let answers = stream::unfold(query, async |mut query| Some((query.next().await?, query)));
-    Ok(events::answer(&agent, &headers, events::encoded(answers)))
+    Ok(events::answer(events::encoded(answers)))
 }
 
 /// Streams user events and queries as server-sent events.
@@ -121,12 +128,13 @@ pub(super) async fn ask(
 ))]
 pub(super) async fn receive(
     State(agent): AgentState,
+    Extension(caller): Calling,
     headers: HeaderMap,
     query: Pairs,
 ) -> Result<Response, Error> {
-    let client = agent.messages.subscribe(types(query)?)?;
+    let client = agent.messages.subscribe(types(query)?, &caller.grant)?;
     let events = stream::unfold(client, async |mut client| Some((client.next().await?, client)));
-    Ok(events::from_now_on(&agent, &headers, events::encoded(events)))
+    Ok(events::from_now_on(&headers, events::encoded(events)))
 }
 
 fn types(query: Pairs) -> Result<Vec<EventType>, Error> {
@@ -155,9 +163,13 @@ fn types(query: Pairs) -> Result<Vec<EventType>, Error> {
     request_body = AnswerRequest,
     responses((status = 200, description = "The response was sent", body = Nothing), Problems)
 ))]
-pub(super) async fn answer(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn answer(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let request: AnswerRequest =
         body.read("the body is not a query response; send {\"id\": 1, \"payload\": \"0.5\"}")?;
-    agent.messages.answer(&request)?;
+    agent.messages.answer(&request, &caller.grant)?;
     Ok(json(&Nothing {}))
 }

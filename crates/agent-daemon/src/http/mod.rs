@@ -25,7 +25,8 @@ mod parameters;
 mod private;
 mod response;
 mod routes;
-mod scopes;
+mod rules;
+mod scraping;
 mod services;
 mod settings;
 mod stores;
@@ -40,6 +41,7 @@ use tokio::sync::oneshot;
 pub(crate) use self::openapi::DOCUMENT;
 #[cfg(unix)]
 pub(crate) use self::private::PrivateSocket;
+pub(crate) use self::scraping::serve as serve_metrics;
 use crate::agent::Agent;
 use crate::listener::{self, Connections};
 

@@ -1,17 +1,21 @@
 //! The services of this agent.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use mingle_services::Status;
 
 use super::body::Body;
-use super::parameters::{AgentState, Name, named};
+use super::parameters::{AgentState, Calling, Name, named};
 use super::response::json;
 use crate::agent::Agent;
+use crate::agent::services::OwnCheck;
 #[cfg(test)]
 use crate::api::problem_docs::Problems;
 use crate::api::services::{OfferView, ReportRequest, ServiceDefinition};
 use crate::error::Error;
+use crate::listener::caller::Caller;
+use crate::settings::grants::Resource;
 
 /// Lists this agent's services and their health checks, ordered by ID.
 #[cfg_attr(test, utoipa::path(
@@ -19,8 +23,10 @@ use crate::error::Error;
     path = "/v1/offers",
     responses((status = 200, description = "The services", body = [OfferView]), Problems)
 ))]
-pub(super) async fn offers(State(agent): AgentState) -> Response {
-    json(&agent.offers.views())
+pub(super) async fn offers(State(agent): AgentState, Extension(caller): Calling) -> Response {
+    let mut views = agent.offers.views();
+    views.retain(|view| caller.grant.sees(Resource::Service, &view.service));
+    json(&views)
 }
 
 /// Registers a service, replacing any service registered through the API with the same ID.
@@ -34,9 +40,14 @@ pub(super) async fn offers(State(agent): AgentState) -> Response {
     request_body = ServiceDefinition,
     responses((status = 200, description = "The service", body = OfferView), Problems)
 ))]
-pub(super) async fn offer(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn offer(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let given: ServiceDefinition =
         body.explain(r#"{"name": "web", "port": 8080, "checks": [{"http": "/healthz"}]}"#)?;
+    caller.check_registration(&agent, &given)?;
     announced(&agent, agent.offers.add(given).await?).await
 }
 
@@ -47,8 +58,12 @@ pub(super) async fn offer(State(agent): AgentState, body: Body) -> Result<Respon
     params(("id" = String, Path, description = "The service ID, percent-encoded")),
     responses((status = 200, description = "The service as it was", body = OfferView), Problems)
 ))]
-pub(super) async fn withdraw(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.remove(&agent.offers.id(named(id)?)).await?).await
+pub(super) async fn withdraw(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    id: Name,
+) -> Result<Response, Error> {
+    announced(&agent, agent.offers.remove(&own_id(&agent, &caller, id)?).await?).await
 }
 
 /// Drains a service (maintenance mode), so that it receives no new traffic regardless of its
@@ -59,8 +74,12 @@ pub(super) async fn withdraw(State(agent): AgentState, id: Name) -> Result<Respo
     params(("id" = String, Path, description = "The service ID")),
     responses((status = 200, description = "The service", body = OfferView), Problems)
 ))]
-pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), Some("")).await?).await
+pub(super) async fn drain(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    id: Name,
+) -> Result<Response, Error> {
+    announced(&agent, agent.offers.drain(&own_id(&agent, &caller, id)?, Some("")).await?).await
 }
 
 /// Resumes a drained service. It receives traffic once its checks have passed again, so a TTL check
@@ -71,8 +90,12 @@ pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response
     params(("id" = String, Path, description = "The service ID")),
     responses((status = 200, description = "The service", body = OfferView), Problems)
 ))]
-pub(super) async fn resume(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.resume(&agent.offers.id(named(id)?)).await?).await
+pub(super) async fn resume(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    id: Name,
+) -> Result<Response, Error> {
+    announced(&agent, agent.offers.resume(&own_id(&agent, &caller, id)?).await?).await
 }
 
 /// Updates a service's TTL checks, and responds immediately.
@@ -85,12 +108,27 @@ pub(super) async fn resume(State(agent): AgentState, id: Name) -> Result<Respons
 ))]
 pub(super) async fn report(
     State(agent): AgentState,
+    Extension(caller): Calling,
     id: Name,
     body: Body,
 ) -> Result<Response, Error> {
     let ReportRequest { status, output } = body.explain(r#"{"status": "passing"}"#)?;
-    let (id, status) = (agent.offers.id(named(id)?), status.unwrap_or(Status::Passing));
+    let (id, status) = (own_id(&agent, &caller, id)?, status.unwrap_or(Status::Passing));
+    // A report that repeats the status is a renewal.
+    caller.record.set_change(agent.audit.is_on() && changes_status(&agent, &id, status));
     Ok(json(&agent.offers.report(&id, status, &output).await?))
+}
+
+fn changes_status(agent: &Agent, id: &str, status: Status) -> bool {
+    agent.offers.checks().iter().any(|OwnCheck { check, status: old, .. }| {
+        check.service.as_deref() == Some(id) && &*check.kind == "ttl" && *old != status
+    })
+}
+
+/// Returns the ID in the path, if the caller may change that service.
+fn own_id(agent: &Agent, caller: &Caller, id: Name) -> Result<String, Error> {
+    let id = agent.offers.id(named(id)?);
+    caller.check_service_id(agent, &id).map(|()| id)
 }
 
 /// Answers when the change is on its way, with the results that its checks have by then.

@@ -218,7 +218,7 @@ mod tests {
         let targets = serde_json::to_value(&DOCUMENT.paths.paths["/v1/targets"]).unwrap();
         let all = targets["get"]["parameters"].as_array().unwrap().iter();
         let flags = all.filter(|it| it["allowEmptyValue"] == true).map(|it| &it["name"]);
-        assert_eq!(Vec::from_iter(flags), ["healthy"]);
+        assert_eq!(Vec::from_iter(flags), ["healthy", "agents"]);
     }
 
     /// Returns every value of `$ref` in a document.

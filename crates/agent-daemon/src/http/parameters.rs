@@ -3,14 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 
 use crate::agent::Agent;
 use crate::error::Error;
+use crate::listener::caller::Caller;
 
 /// The agent, as handlers receive it.
 pub(super) type AgentState = State<Arc<Agent>>;
+
+/// The client, whose prefixes the handler must apply.
+pub(super) type Calling = Extension<Caller>;
 
 /// The name of a member in the path of a request.
 pub(super) type Name = Result<Path<String>, PathRejection>;

@@ -5,13 +5,14 @@ use std::iter;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::Extension;
+use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::{Stream, StreamExt, stream};
 
 use super::events;
-use super::parameters::{self, AgentState, Name, Pairs, named};
+use super::parameters::{self, AgentState, Calling, Name, Pairs, named};
 use super::response::json;
 use crate::agent::Agent;
 use crate::agent::services::views::{self, Filter};
@@ -24,6 +25,7 @@ use crate::api::services::{CheckedView, TargetGroup};
 use crate::api::services::{InstanceView, ServiceView};
 use crate::error::Error;
 use crate::listener::pieces;
+use crate::settings::grants::{Grant, Resource};
 use crate::settings::services;
 
 /// Lists the services of the cluster, ordered by name.
@@ -36,13 +38,19 @@ use crate::settings::services;
     operation_id = "services",
     responses((status = 200, description = "The services", body = [ServiceView]), Problems)
 ))]
-pub(super) async fn list(State(agent): AgentState) -> Result<Response, Error> {
+pub(super) async fn list(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+) -> Result<Response, Error> {
     agent.catalogue.read().await?;
-    Ok(json(&service_views(&agent.catalogue)))
+    Ok(json(&service_views(&agent.catalogue, &caller.grant)))
 }
 
-fn service_views(catalogue: &Catalogue) -> Vec<ServiceView> {
-    catalogue.summaries().iter().map(|summary| summary.view.clone()).collect()
+fn service_views(catalogue: &Catalogue, grant: &Grant) -> Vec<ServiceView> {
+    let all = catalogue.summaries().into_iter();
+    all.filter(|summary| grant.sees(Resource::Service, &summary.view.name))
+        .map(|summary| summary.view.clone())
+        .collect()
 }
 
 /// Lists the instances of a service, ordered by member and id.
@@ -61,10 +69,11 @@ fn service_views(catalogue: &Catalogue) -> Vec<ServiceView> {
 ))]
 pub(super) async fn instances(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
 ) -> Result<Response, Error> {
-    let (name, filter) = (service(name)?, filter(query)?);
+    let (name, filter) = (service(name, &caller.grant)?, filter(query)?);
     let all = agent.catalogue.read().await?.instances(&name);
     let selected = Vec::from_iter(filter.select(&all).into_iter().cloned()).into_iter();
     Ok(pieces::json(pieces::list(selected, |it, list| {
@@ -90,10 +99,12 @@ pub(super) async fn instances(
 ))]
 pub(super) async fn owners(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
 ) -> Result<Response, Error> {
-    let (name, [key, count]) = (service(name)?, parameters::read(query, ["key", "count"])?);
+    let (name, [key, count]) =
+        (service(name, &caller.grant)?, parameters::read(query, ["key", "count"])?);
     let no_key = || Error::invalid("the parameter key is missing or empty; add ?key=KEY");
     let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
     let count = count.as_deref().unwrap_or("1").parse::<NonZeroU16>();
@@ -121,12 +132,15 @@ pub(super) async fn owners(
 ))]
 pub(super) async fn explain(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
 ) -> Result<Response, Error> {
     let [hosts] = parameters::read(query, ["hosts"])?;
     let has_hosts = parameters::flag("hosts", hosts.as_deref())?;
-    Ok(json(&why::explain(&agent.cluster, &agent.catalogue, &named(name)?, has_hosts).await?))
+    let name = named(name)?;
+    caller.grant.check_read(Resource::Service, name.trim())?;
+    Ok(json(&why::explain(&agent.cluster, &agent.catalogue, &name, has_hosts).await?))
 }
 
 /// Streams the list of services as server-sent events.
@@ -143,11 +157,13 @@ pub(super) async fn explain(
 ))]
 pub(super) async fn watch_services(
     State(agent): AgentState,
+    Extension(caller): Calling,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
     let (changes, catalogue) =
         (agent.catalogue.read().await?.changes(), Arc::clone(&agent.catalogue));
-    let lists = changes.map(move |()| StreamEvent::Services(service_views(&catalogue)));
+    let lists =
+        changes.map(move |()| StreamEvent::Services(service_views(&catalogue, &caller.grant)));
     follow(&agent, &headers, lists)
 }
 
@@ -171,11 +187,12 @@ pub(super) async fn watch_services(
 ))]
 pub(super) async fn watch_instances(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
-    let (name, filter) = (service(name)?, filter(query)?);
+    let (name, filter) = (service(name, &caller.grant)?, filter(query)?);
     let watch = agent.catalogue.read().await?.watch(&name);
     let lists = stream::unfold(watch, async |mut watch| Some((watch.next().await?, watch)));
     let event = move |all| {
@@ -187,6 +204,9 @@ pub(super) async fn watch_instances(
 /// Lists instances for Prometheus HTTP service discovery (`http_sd_configs`).
 ///
 /// Unhealthy instances are listed too, so that `up` shows them. Those without a port are not.
+///
+/// With `agents=true`, the list has the `--metrics` address of each agent that has not left, with
+/// the member's name in the label `instance`.
 #[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/targets",
@@ -194,17 +214,34 @@ pub(super) async fn watch_instances(
         ("service" = Option<String>, Query, description = "Only those of this service"),
         ("healthy" = Option<bool>, Query, description = "Only the healthy ones of each service"),
         ("tag" = Option<String>, Query, description = "Only those with this tag"),
+        ("agents" = Option<bool>, Query, description = "`true` to list the agents instead of services"),
     ),
     responses((status = 200, description = "A group for each instance", body = [TargetGroup]), Problems)
 ))]
-pub(super) async fn targets(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
-    let [name, healthy, tag] = parameters::read(query, ["service", "healthy", "tag"])?;
+pub(super) async fn targets(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    query: Pairs,
+) -> Result<Response, Error> {
+    let [name, healthy, tag, agents] =
+        parameters::read(query, ["service", "healthy", "tag", "agents"])?;
+    if parameters::flag("agents", agents.as_deref())? {
+        if name.is_some() || healthy.is_some() || tag.is_some() {
+            return Err(Error::invalid("the list of agents has no filters; give only ?agents"));
+        }
+        agent.catalogue.check_met()?;
+        return Ok(json(&crate::agent::targets::agents(&agent.cluster)));
+    }
     let is_healthy = parameters::flag("healthy", healthy.as_deref())?;
     let filter = Filter { is_healthy, tag, has_hosts: true };
     let services = agent.catalogue.read().await?;
     let all = match name {
-        Some(name) => vec![services.instances(&services::name(&name).map_err(Error::invalid)?)],
-        None => services.all().into_values().collect(),
+        Some(name) => vec![services.instances(&service(Ok(Path(name)), &caller.grant)?)],
+        None => {
+            let mut all = services.all();
+            all.retain(|name, _| caller.grant.sees(Resource::Service, name));
+            all.into_values().collect()
+        }
     };
     let each = all
         .into_iter()
@@ -213,8 +250,9 @@ pub(super) async fn targets(State(agent): AgentState, query: Pairs) -> Result<Re
     Ok(pieces::json(pieces::list(each, |it, list| iter::once(list.item(&views::target(&it))))))
 }
 
-fn service(name: Name) -> Result<String, Error> {
-    services::name(&named(name)?).map_err(Error::invalid)
+fn service(name: Name, grant: &Grant) -> Result<String, Error> {
+    let name = services::name(&named(name)?).map_err(Error::invalid)?;
+    grant.check_read(Resource::Service, &name).map(|()| name)
 }
 
 fn filter(query: Pairs) -> Result<Filter, Error> {

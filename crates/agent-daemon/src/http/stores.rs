@@ -1,9 +1,11 @@
 //! Reads, changes and follows stores.
 
+use std::future::ready;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::iter;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, PathRejection};
 use axum::extract::{Path, State};
@@ -13,7 +15,7 @@ use futures_util::StreamExt;
 use mingle_store::{Change, Entry, MAX_VALUE, Store, Write};
 use tracing::info;
 
-use super::parameters::{self, AgentState, Name, Pairs, named};
+use super::parameters::{self, AgentState, Calling, Name, Pairs, named};
 use super::response::json;
 use super::{body, events};
 use crate::agent::stores::{self, Stores, pages};
@@ -23,8 +25,10 @@ use crate::api::problem_docs::Problems;
 use crate::api::{BatchAnswer, WriteAnswer};
 use crate::api::{BatchRequest, EntryEvent, EntryView, MAX_BATCH, StoreView, StreamEvent};
 use crate::error::Error;
+use crate::listener::caller::Caller;
 use crate::listener::pieces::{self, Text, Value};
 use crate::output::{self, timestamp_millis};
+use crate::settings::grants::Resource;
 
 const TARGET: &str = "mingle::store";
 
@@ -40,8 +44,8 @@ type Key = Result<Path<(String, String)>, PathRejection>;
     path = "/v1/kv",
     responses((status = 200, description = "The stores, ordered by name", body = [StoreView]), Problems)
 ))]
-pub(super) async fn stores(State(agent): AgentState) -> Response {
-    json(&agent.stores.views())
+pub(super) async fn stores(State(agent): AgentState, Extension(caller): Calling) -> Response {
+    json(&agent.stores.views_for(&caller.grant))
 }
 
 /// Lists the entries of a store.
@@ -72,6 +76,7 @@ pub(super) async fn stores(State(agent): AgentState) -> Response {
 ))]
 pub(super) async fn entries(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
     headers: HeaderMap,
@@ -79,10 +84,10 @@ pub(super) async fn entries(
     let name = named(name)?;
     let (store, [prefix, synced, undecided]) =
         (agent.stores.get(&name)?, parameters::read(query, ["prefix", "synced", "undecided"])?);
-    let prefix = prefix.unwrap_or_default();
+    let prefixes = caller.grant.visible_keys(&name, &prefix.unwrap_or_default())?;
     if parameters::flag("undecided", undecided.as_deref())? {
         let mut entries = store.undecided();
-        entries.retain(|entry| entry.key.starts_with(&prefix));
+        entries.retain(|entry| has_prefix(entry, &prefixes));
         entries.sort_by(|one, other| one.key.cmp(&other.key));
         return Ok(list(entries.into_iter()));
     }
@@ -92,13 +97,17 @@ pub(super) async fn entries(
     }
     let is_receiving = stores::is_receiving(&store);
     let (mut promised, mut sent) = (Fingerprint::default(), Fingerprint::default());
-    for page in pages(store.clone(), prefix.clone()) {
+    let visible = || {
+        let store = store.clone();
+        prefixes.clone().into_iter().flat_map(move |prefix| pages(store.clone(), prefix))
+    };
+    for page in visible() {
         page.iter().for_each(|entry| promised.add(entry));
         tokio::task::yield_now().await;
     }
     let promised = promised.finish();
     let tag = format!("W/\"{:016x}\"", promised.wrapping_add(WRONG_TAGS.load(Ordering::Relaxed)));
-    let mut entries = pages(store, prefix).flatten();
+    let mut entries = visible().flatten();
     let entries = iter::from_fn(move || {
         let next = entries.next();
         match &next {
@@ -109,6 +118,10 @@ pub(super) async fn entries(
         next
     });
     Ok(with_sync_header(is_receiving, cached(&headers, tag, || list(entries))))
+}
+
+fn has_prefix(entry: &Entry, prefixes: &[String]) -> bool {
+    prefixes.iter().any(|prefix| entry.key.starts_with(prefix))
 }
 
 fn list(entries: impl Iterator<Item = Entry> + Send + 'static) -> Response {
@@ -166,12 +179,15 @@ impl Fingerprint {
 ))]
 pub(super) async fn value(
     State(agent): AgentState,
+    Extension(caller): Calling,
     key: Key,
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
-    let ((store, key), [format]) =
-        (place(&agent.stores, key)?, parameters::read(query, ["format"])?);
+    let ((store, key), [format]) = (
+        place(&agent.stores, key, |it| caller.grant.check_read(Resource::Key, it))?,
+        parameters::read(query, ["format"])?,
+    );
     let is_receiving = stores::is_receiving(&store);
     let response = stores::entry(&store, &key, is_receiving)
         .and_then(|entry| formatted(entry, format.as_deref(), &headers));
@@ -221,12 +237,13 @@ fn cached(headers: &HeaderMap, tag: String, response: impl FnOnce() -> Response)
 ))]
 pub(super) async fn put(
     State(agent): AgentState,
+    Extension(caller): Calling,
     key: Key,
     query: Pairs,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Error> {
-    let (store, key) = place(&agent.stores, key)?;
+    let (store, key) = place(&agent.stores, key, |it| caller.grant.check_write(Resource::Key, it))?;
     let [ttl, held_by] = parameters::read(query, ["ttl", "held_by"])?;
     let value = body.map_err(|rejection| body::error(&rejection, "value", MAX_VALUE))?;
     let mut put = store.put(key, value);
@@ -255,6 +272,7 @@ pub(super) async fn put(
 ))]
 pub(super) async fn put_all(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
     body: body::Body<MAX_BATCH>,
@@ -267,12 +285,32 @@ pub(super) async fn put_all(
     let is_restore = parameters::flag("restore", restore.as_deref())?;
     let batch: BatchRequest =
         body.read(r#"the body is not a batch; send {"entries": [{"key": "a", "value": "1"}]}"#)?;
+    check_batch(&caller, &name, &batch)?;
+    caller.record.set_change(!is_dry);
     // A write that is not confirmed stays, so the log comes first.
     if !is_dry && (is_restore || !batch.remove.is_empty()) {
         let (entries, removals) = (batch.entries.len(), batch.remove.len());
         info!(target: TARGET, store = name, entries, removals, "a client restores entries");
     }
     Ok(json(&stores::put_all(&store, batch, (!is_dry).then_some(held_by), is_restore).await?))
+}
+
+/// Checks all keys of a batch. The audit log gets the prefix that they share.
+fn check_batch(caller: &Caller, store: &str, batch: &BatchRequest) -> Result<(), Error> {
+    let keys = batch.entries.iter().map(|entry| &entry.key).chain(&batch.remove);
+    if caller.grant.is_limited() {
+        let check = |key| caller.check_write(Resource::Key, &format!("{store}/{key}"));
+        keys.clone().try_for_each(check)?;
+        // An empty batch still makes other members confirm a write.
+        caller.grant.check_any_write(Resource::Key)?;
+    }
+    if let Some((first, last)) = keys.clone().min().zip(keys.max()) {
+        let shared = first.bytes().zip(last.bytes()).take_while(|(one, other)| one == other);
+        let prefix = &first[..first.floor_char_boundary(shared.count())];
+        let rest = if first == last { "" } else { "*" };
+        caller.record.set_resource(format_args!("{store}/{prefix}{rest}"));
+    }
+    Ok(())
 }
 
 /// Removes a key.
@@ -290,12 +328,15 @@ pub(super) async fn put_all(
 ))]
 pub(super) async fn remove(
     State(agent): AgentState,
+    Extension(caller): Calling,
     key: Key,
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
-    let ((store, key), [held_by]) =
-        (place(&agent.stores, key)?, parameters::read(query, ["held_by"])?);
+    let ((store, key), [held_by]) = (
+        place(&agent.stores, key, |it| caller.grant.check_write(Resource::Key, it))?,
+        parameters::read(query, ["held_by"])?,
+    );
     write(store.remove(key), held_by, &headers).await
 }
 
@@ -312,6 +353,7 @@ pub(super) async fn remove(
 ))]
 pub(super) async fn remove_prefix(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
     headers: HeaderMap,
@@ -321,6 +363,8 @@ pub(super) async fn remove_prefix(
     let [prefix, held_by] = parameters::read(query, ["prefix", "held_by"])?;
     let prefix =
         prefix.ok_or_else(|| Error::invalid("name the keys to remove with ?prefix=TEXT"))?;
+    caller.record.set_resource(format_args!("{name}/{prefix}*"));
+    caller.grant.check_write(Resource::Key, &format!("{name}/{prefix}"))?;
     info!(target: TARGET, store = name, prefix, "a client removes all keys with a prefix");
     write(store.remove_prefix(prefix), held_by, &headers).await
 }
@@ -381,6 +425,7 @@ fn holders(held_by: Option<&str>) -> Result<usize, Error> {
 ))]
 pub(super) async fn watch_store(
     State(agent): AgentState,
+    Extension(caller): Calling,
     name: Name,
     query: Pairs,
     headers: HeaderMap,
@@ -388,6 +433,8 @@ pub(super) async fn watch_store(
     let name = named(name)?;
     let (store, [prefix, loaded, synced]) =
         (agent.stores.get(&name)?, parameters::read(query, ["prefix", "loaded", "synced"])?);
+    let prefix = prefix.unwrap_or_default();
+    let prefixes = caller.grant.visible_keys(&name, &prefix)?;
     if parameters::flag("loaded", loaded.as_deref())? {
         agent.stores.check_loaded(&name, &agent.cluster, &agent.catalogue).await?;
     }
@@ -395,9 +442,20 @@ pub(super) async fn watch_store(
         agent.stores.await_synced(&name, &agent.cluster, &agent.catalogue).await?;
     }
     let is_receiving = stores::is_receiving(&store);
-    let changes = store.follow(prefix.unwrap_or_default()).map(text_of);
+    let changes = store.follow(if let [only] = &prefixes[..] { only.clone() } else { prefix });
+    let changes = changes.filter(move |change| ready(is_visible(change, &prefixes))).map(text_of);
     let response = events::follow(&agent, &headers, &event("gap", None, None), changes)?;
     Ok(with_sync_header(is_receiving, response))
+}
+
+fn is_visible(change: &Change, prefixes: &[String]) -> bool {
+    match change {
+        Change::Put(entry)
+        | Change::Removed(entry)
+        | Change::Expired(entry)
+        | Change::Lost { ours: entry, .. } => has_prefix(entry, prefixes),
+        _ => true,
+    }
 }
 
 fn event(change: &str, entry: Option<EntryView>, winner: Option<EntryView>) -> StreamEvent {
@@ -436,7 +494,13 @@ fn view(entry: Entry) -> (EntryView, Value) {
     (view, value)
 }
 
-fn place(stores: &Stores, key: Key) -> Result<(Store, String), Error> {
+/// Returns the store and the key, if `STORE/KEY` passes the check.
+fn place(
+    stores: &Stores,
+    key: Key,
+    check: impl Fn(&str) -> Result<(), Error>,
+) -> Result<(Store, String), Error> {
     let Path((name, key)) = key.map_err(|_| Error::invalid("the key in the path is not UTF-8"))?;
+    check(&format!("{name}/{key}"))?;
     Ok((stores.get(&name)?, key))
 }

@@ -53,5 +53,5 @@ pub(super) async fn watch(State(agent): AgentState, headers: HeaderMap) -> Resul
     let watcher = agent.feed.watch(last).await?;
     let events =
         stream::unfold(watcher, async |mut watcher| Some((watcher.next().await?, watcher)));
-    Ok(events::answer(&agent, &headers, events))
+    Ok(events::answer(events))
 }

@@ -1,7 +1,6 @@
 //! Accepts connections over TCP, TLS or a Unix socket, and limits their number.
 
 use std::io::{self, IoSlice};
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -15,6 +14,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::port;
 use super::slots::{Eviction, MAX_SLOTS, Slot, Slots};
 use super::stream::{Stream, Tls};
+use crate::agent::audit::Peer;
 use crate::settings::access::Access;
 use crate::settings::endpoint::ListenAddress;
 
@@ -96,6 +96,7 @@ fn number_of_slots(_tables: u64) -> usize {
 /// A new connection with its slot.
 pub(super) struct Accepted {
     pub(super) connection: Connection,
+    pub(super) peer: Peer,
     pub(super) slot: Slot,
     pub(super) eviction: Eviction,
 }
@@ -106,6 +107,11 @@ impl Connections {
     pub(crate) fn for_consul(self, longest_wait: Duration) -> Self {
         let (slots, is_plain) = (Slots::new(number_of_slots(2)), self.place.is_local());
         Self { slots, max_idle: longest_wait + MAX_IDLE, is_plain, ..self }
+    }
+
+    /// Makes it the listener for metrics. Its clients need no token, so they get few slots, of their own.
+    pub(crate) fn for_metrics(self) -> Self {
+        Self { slots: Slots::new(128), is_plain: true, ..self }
     }
 
     pub(crate) fn place(&self) -> &ListenAddress {
@@ -120,7 +126,8 @@ impl Connections {
     /// Waits for the next connection that gets a slot.
     pub(super) async fn accept(&mut self) -> Accepted {
         loop {
-            let (stream, from) = self.next().await;
+            let (stream, peer) = self.next().await;
+            let from = if let Peer::Tcp(address) = peer { Some(address.ip()) } else { None };
             if let Some((slot, eviction)) = self.slots.take(from) {
                 let connection = Connection {
                     stream,
@@ -128,13 +135,13 @@ impl Connections {
                     idle: Box::pin(sleep(self.max_idle)),
                     is_awaiting: Arc::clone(&slot.is_awaiting),
                 };
-                return Accepted { connection, slot, eviction };
+                return Accepted { connection, peer, slot, eviction };
             }
             self.access.count_refusal();
         }
     }
 
-    async fn next(&mut self) -> (Stream, Option<IpAddr>) {
+    async fn next(&mut self) -> (Stream, Peer) {
         match &mut self.listener {
             Bound::Tcp(listener) => {
                 let (stream, from) = port::accept(listener).await;
@@ -142,10 +149,14 @@ impl Connections {
                     Some(config) => Stream::Tls(Tls::new(config, stream)),
                     None => Stream::Tcp(stream),
                 };
-                (stream, Some(from.ip()))
+                (stream, Peer::Tcp(from))
             }
             #[cfg(unix)]
-            Bound::Unix(socket) => (Stream::Unix(socket.accept().await), None),
+            Bound::Unix(socket) => {
+                let stream = socket.accept().await;
+                let user = stream.peer_cred().ok().map(|it| it.uid());
+                (Stream::Unix(stream), Peer::Unix(user))
+            }
         }
     }
 }

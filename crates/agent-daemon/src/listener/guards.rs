@@ -54,14 +54,17 @@ pub(crate) async fn answer(
     let response = in_time(wait, next.run(request)).await;
     busy.0.is_awaiting.store(false, Ordering::Relaxed);
     let response = response?;
-    let is_stream = response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == EVENTS);
     match busy.0.purpose() {
         // These responses are short. A client that does not read them must not keep the share.
         Some(Purpose::Vital | Purpose::Brief) | None => return Ok(response),
-        Some(Purpose::Read) if is_stream => busy.0.use_for(Purpose::Watch)?,
+        Some(Purpose::Read) if is_stream(&response) => busy.0.use_for(Purpose::Watch)?,
         Some(_) => {}
     }
     Ok(response.map(|body| Body::new(Sending { body, rest: Bytes::new(), _busy: busy })))
+}
+
+pub(crate) fn is_stream(response: &Response) -> bool {
+    response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == EVENTS)
 }
 
 /// Returns the response for a request that a guard has rejected, in the form `R` of its front end.

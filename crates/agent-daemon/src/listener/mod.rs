@@ -1,5 +1,6 @@
 //! Accepts the connections of all front ends, and limits their number, their time and their buffers.
 
+pub(crate) mod caller;
 mod connections;
 pub(crate) mod guards;
 pub(crate) mod pieces;

@@ -59,10 +59,11 @@ pub(crate) async fn serve(
 /// Serves one connection until it loses its slot. If the agent stops, it closes the connection after
 /// the present request.
 async fn answer(accepted: Accepted, router: Router, mut listening: watch::Receiver<()>) {
-    let Accepted { connection, slot, mut eviction } = accepted;
+    let Accepted { connection, peer, slot, mut eviction } = accepted;
     let (slot, router) = (Arc::new(slot), TowerToHyperService::new(router));
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&slot));
+        request.extensions_mut().insert(peer);
         router.call(request)
     });
     let mut http = http1::Builder::new();

@@ -18,6 +18,7 @@ use crate::agent::members::{Pairs, select_by};
 use crate::agent::{Agent, joining};
 use crate::api::{ForceLeaveRequest, TagsRequest};
 use crate::error::{Code, Error};
+use crate::listener::caller::Caller;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -202,13 +203,17 @@ pub(super) struct Join {
 
 pub(super) async fn join(
     agent: &Agent,
+    caller: &Caller,
     Join { existing, replay }: Join,
     replies: &Replies,
 ) -> Result<(), String> {
     if replay {
         warn!(target: TARGET, "ignored -replay of \"serf join\"; the agent runs no event from before its first join");
     }
-    let (count, error) = match joining::join(&agent.cluster, existing.unwrap_or_default()).await {
+    let result =
+        joining::join_for(&agent.cluster, existing.unwrap_or_default(), &caller.record).await;
+    caller.record.respond(result.as_ref().err().map(|error| error.code));
+    let (count, error) = match result {
         Ok(answer) if answer.joined => {
             (answer.attempts.iter().filter(|it| it.error.is_none()).count(), String::new())
         }
@@ -221,7 +226,12 @@ pub(super) async fn join(
     Ok(())
 }
 
-pub(super) async fn force_leave(agent: &Agent, Named { node, prune }: Named) -> Result<(), Error> {
+pub(super) async fn force_leave(
+    agent: &Agent,
+    caller: &Caller,
+    Named { node, prune }: Named,
+) -> Result<(), Error> {
+    caller.record.set_resource(&node);
     match joining::force_leave(&agent.cluster, ForceLeaveRequest { name: node, prune }).await {
         // Scripts repeat it, and Serf accepts any name.
         Ok(_) | Err(Error { code: Code::UnknownMember, .. }) => Ok(()),
@@ -236,8 +246,12 @@ pub(super) struct Tags {
     delete_tags: Option<Vec<String>>,
 }
 
-pub(super) async fn tags(agent: &Agent, Tags { tags, delete_tags }: Tags) -> Result<(), Error> {
+pub(super) async fn tags(
+    agent: &Agent,
+    caller: &Caller,
+    Tags { tags, delete_tags }: Tags,
+) -> Result<(), Error> {
     let request =
         TagsRequest { set: tags.unwrap_or_default(), delete: delete_tags.unwrap_or_default() };
-    agent.change_tags(request).await.map(drop)
+    agent.change_tags(request, &caller.record).await.map(drop)
 }

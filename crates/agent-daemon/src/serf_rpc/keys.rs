@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::connection::Replies;
 use crate::agent::Agent;
 use crate::error::{Code, Error};
+use crate::listener::caller::Caller;
 use crate::settings::keys;
 
 #[derive(Default, Deserialize)]
@@ -32,6 +33,7 @@ struct Summary {
 
 pub(super) async fn send(
     agent: &Agent,
+    caller: &Caller,
     command: &str,
     body: Body,
     replies: &Replies,
@@ -49,6 +51,8 @@ pub(super) async fn send(
             *summary.keys.entry(STANDARD.encode(key.as_bytes())).or_default() += 1;
         }
     }
+    let partial = (summary.num_err > 0).then_some(Code::Unconfirmed);
+    caller.record.respond(reports.as_ref().err().map(|error| error.code).or(partial));
     let error = match (reports, summary.num_err) {
         (Err(error), _) => error.detail,
         (Ok(_), 0) => String::new(),

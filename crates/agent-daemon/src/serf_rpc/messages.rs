@@ -18,6 +18,8 @@ use super::{TARGET, commands};
 use crate::agent::Agent;
 use crate::api::{AnswerRequest, Payload};
 use crate::error::{Code, Error};
+use crate::listener::caller::Caller;
+use crate::settings::grants::Resource;
 
 /// The fields of all three commands.
 #[derive(Default, Deserialize)]
@@ -36,7 +38,8 @@ pub(super) struct Body {
     id: u64,
 }
 
-pub(super) async fn event(agent: &Agent, body: Body) -> Result<(), Error> {
+pub(super) async fn event(agent: &Agent, caller: &Caller, body: Body) -> Result<(), Error> {
+    caller.check_write(Resource::Event, &body.name)?;
     let sending = agent.messages.serf.event(&body.name, body.payload.unwrap_or_default());
     let receipt = sending.coalesce(body.coalesce).await?;
     for error in &receipt.missing {
@@ -52,9 +55,9 @@ pub(super) async fn event(agent: &Agent, body: Body) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn respond(agent: &Agent, body: Body) -> Result<(), Error> {
+pub(super) fn respond(agent: &Agent, caller: &Caller, body: Body) -> Result<(), Error> {
     let payload = Payload::encoded(&body.payload.unwrap_or_default());
-    agent.messages.answer(&AnswerRequest { id: body.id, payload }).map_err(|error| {
+    agent.messages.answer(&AnswerRequest { id: body.id, payload }, &caller.grant).map_err(|error| {
         match error.code {
             Code::QueryClosed => Error::new(error.code, "No pending queries matching ID"),
             _ => error,
@@ -69,7 +72,13 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Serf's default timeout is this many gossip intervals for each digit of the number of members.
 const TIMEOUT_FACTOR: u32 = 16;
 
-pub(super) async fn query(agent: Arc<Agent>, body: Body, records: Replies) -> Result<Task, Error> {
+pub(super) async fn query(
+    agent: Arc<Agent>,
+    caller: &Caller,
+    body: Body,
+    records: Replies,
+) -> Result<Task, Error> {
+    caller.check_write(Resource::Event, &body.name)?;
     let crowded = |_| {
         Error::invalid(format!(
             "{MAX_QUERIES} queries are waiting for responses already; try again later"

@@ -60,7 +60,7 @@ impl Port {
                     let (slot, eviction) = slot.ok_or_else(crowded)?;
                     tokio::select! {
                         biased;
-                        served = session::serve(stream, slot, Arc::clone(&agent), key, stopped) => served,
+                        served = session::serve(stream, from, slot, Arc::clone(&agent), key, stopped) => served,
                         _ = eviction => Err(crowded()),
                     }
                 };

@@ -1,6 +1,7 @@
 //! The state of one connection: its handshake, its rights and its streams. Commands run in turn.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,28 +16,36 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::connection::{self, Objects, PATIENCE, Pieces, Replies, Request};
 use super::{commands, keys, messages, streams};
 use crate::agent::Agent;
-use crate::error::Error;
+use crate::agent::audit::Peer;
+use crate::error::{Code, Error};
+use crate::listener::caller::Caller;
 use crate::listener::guards;
 use crate::listener::slots::{Purpose, Slot};
-use crate::settings::tokens::{Scope, Token};
+use crate::settings::grants::{Grant, Rule, Scope};
+use crate::settings::tokens::Token;
 
 /// The most streams, monitors and queries of one connection.
 const MAX_STREAMS: usize = 256;
 /// The time after which the streams of a token end, once a reload has removed it.
 const RECHECK: Duration = Duration::from_secs(1);
 
-/// Returns the scope that a command needs, and whether its request has a body.
-fn described(command: &str) -> Option<(Scope, bool)> {
+/// Returns the rule of a command, and whether its request has a body.
+fn described(command: &str) -> Option<(Rule, bool)> {
     Some(match command {
-        "members" | "stats" => (Scope::Read, false),
-        "members-filtered" | "get-coordinate" | "stop" => (Scope::Read, true),
-        "event" | "query" | "respond" | "stream" => (Scope::Write, true),
-        "leave" | "list-keys" => (Scope::Admin, false),
+        "members" | "stats" => (Rule::any(Scope::Metrics), false),
+        "members-filtered" | "get-coordinate" | "stop" => (Rule::any(Scope::Metrics), true),
+        "event" | "query" | "respond" | "stream" => (Rule::any(Scope::Write), true),
+        "leave" | "list-keys" => (Rule::ADMIN, false),
         "force-leave" | "join" | "tags" | "monitor" | "install-key" | "use-key" | "remove-key" => {
-            (Scope::Admin, true)
+            (Rule::ADMIN, true)
         }
         _ => return None,
     })
+}
+
+/// Returns `true` for the commands that the audit log covers. `list-keys` reveals the keys.
+fn is_change(command: &str, rule: Rule) -> bool {
+    ["event", "query"].contains(&command) || rule == Rule::ADMIN && command != "monitor"
 }
 
 #[derive(Default, Deserialize)]
@@ -50,6 +59,7 @@ struct Control {
 struct Session {
     agent: Arc<Agent>,
     key: Option<Arc<str>>,
+    peer: Peer,
     objects: Objects,
     has_shaken_hands: bool,
     /// The key or token that the client has sent.
@@ -65,6 +75,7 @@ struct Session {
 /// Serves a connection. An error is the reason why the agent has closed it.
 pub(super) async fn serve(
     stream: TcpStream,
+    from: SocketAddr,
     slot: Slot,
     agent: Arc<Agent>,
     key: Option<Arc<str>>,
@@ -76,6 +87,7 @@ pub(super) async fn serve(
     let session = Session {
         agent,
         key,
+        peer: Peer::Tcp(from),
         objects,
         has_shaken_hands: false,
         given: None,
@@ -96,21 +108,23 @@ impl Session {
         queue: mpsc::Sender<Pieces>,
         mut stopped: watch::Receiver<()>,
     ) -> Result<(), String> {
-        let (admitted_by, mut held) = (Instant::now() + PATIENCE, None);
+        let (admitted_by, mut held) = (Instant::now() + PATIENCE, None::<Arc<Grant>>);
         loop {
-            let scope = self.scope().filter(|_| self.has_shaken_hands);
-            if scope < std::mem::replace(&mut held, scope) {
+            let grant = self.grant_of(self.given.as_deref()).filter(|_| self.has_shaken_hands);
+            if let Some(before) = std::mem::replace(&mut held, grant)
+                && !held.as_ref().is_some_and(|grant| grant.covers(&before))
+            {
                 return Err("its token has lost permissions".to_owned());
             }
             // Until now, a new connection could have taken its slot.
-            if scope.is_some() && slot.purpose().is_none() {
+            if held.is_some() && slot.purpose().is_none() {
                 slot.use_for(Purpose::Session).map_err(|error| error.detail)?;
             }
             tokio::select! {
                 has_more = self.objects.has_more() => if !has_more { return Ok(()) },
                 Some(_) = self.tasks.join_next() => continue,
                 () = sleep(RECHECK), if self.given.is_some() => continue,
-                () = sleep_until(admitted_by), if scope.is_none() => return Err("it has not authenticated in time".to_owned()),
+                () = sleep_until(admitted_by), if held.is_none() => return Err("it has not authenticated in time".to_owned()),
                 () = queue.closed() => return Ok(()),
                 _ = stopped.changed() => return Ok(()),
             }
@@ -124,18 +138,29 @@ impl Session {
         }
     }
 
-    fn scope(&self) -> Option<Scope> {
-        self.scope_of(self.given.as_deref())
-    }
-
-    fn scope_of(&self, given: Option<&str>) -> Option<Scope> {
+    fn grant_of(&self, given: Option<&str>) -> Option<Arc<Grant>> {
         match (&self.key, given) {
             (Some(key), Some(given)) if key.as_bytes().ct_eq(given.as_bytes()).into() => {
-                Some(Scope::Admin)
+                Some(Arc::new(Grant::admin("serf-rpc-auth")))
             }
             (Some(_), _) if self.agent.access.token().is_none() => None,
-            _ => self.agent.access.scope_of(given.and_then(Token::new).as_ref()),
+            _ => self.agent.access.grant_of(given.and_then(Token::new).as_ref()),
         }
+    }
+
+    /// Returns the caller of a known command, or records its rejection.
+    fn admit(&self, command: &str, given: Option<&str>, rule: Rule) -> Option<Caller> {
+        let record = Arc::new(self.agent.audit.begin("serf", self.peer, command.to_owned()));
+        let grant = self.grant_of(given).inspect(|grant| record.set_token(&grant.name));
+        let error = grant.as_ref().map_or(Some(Code::Unauthorized), |grant| {
+            grant.admit(rule).err().map(|error| error.code)
+        });
+        if error.is_some() {
+            record.respond(error);
+            return None;
+        }
+        record.set_change(is_change(command, rule));
+        Some(Caller { grant: grant?, record })
     }
 
     /// An error closes the connection. Clients compare the texts that Serf has too.
@@ -151,14 +176,15 @@ impl Session {
             _ if !self.has_shaken_hands => return Err("Handshake required".to_owned()),
             "auth" => {
                 let Control { auth_key, .. } = self.objects.next().await?;
-                let is_valid = self.scope_of(Some(&auth_key)).is_some();
+                let is_valid =
+                    self.admit(command, Some(&auth_key), Rule::any(Scope::Metrics)).is_some();
                 self.given = is_valid.then_some(auth_key).or(self.given.take());
                 if is_valid { "" } else { "Invalid authentication token" }
             }
             _ => {
-                let (needed, has_body) = described(command).ok_or("Unsupported command")?;
-                if self.scope() >= Some(needed) {
-                    return self.carry_out(command, replies).await;
+                let (rule, has_body) = described(command).ok_or("Unsupported command")?;
+                if let Some(caller) = self.admit(command, self.given.as_deref(), rule) {
+                    return self.carry_out(command, &caller, replies).await;
                 }
                 if has_body {
                     self.objects.next::<IgnoredAny>().await?;
@@ -171,7 +197,12 @@ impl Session {
         Ok(())
     }
 
-    async fn carry_out(&mut self, command: &str, replies: &Replies) -> Result<(), String> {
+    async fn carry_out(
+        &mut self,
+        command: &str,
+        caller: &Caller,
+        replies: &Replies,
+    ) -> Result<(), String> {
         let (agent, objects) = (&Arc::clone(&self.agent), &mut self.objects);
         let result = match command {
             "members" => {
@@ -184,35 +215,43 @@ impl Session {
             "get-coordinate" => {
                 return self.coordinates.send(agent, objects.next().await?, replies).await;
             }
-            "join" => return commands::join(agent, objects.next().await?, replies).await,
-            "list-keys" => return keys::send(agent, command, keys::Body::default(), replies).await,
-            "install-key" | "use-key" | "remove-key" => {
-                return keys::send(agent, command, objects.next().await?, replies).await;
+            "join" => return commands::join(agent, caller, objects.next().await?, replies).await,
+            "list-keys" => {
+                return keys::send(agent, caller, command, keys::Body::default(), replies).await;
             }
-            "force-leave" => commands::force_leave(agent, objects.next().await?).await,
-            "tags" => commands::tags(agent, objects.next().await?).await,
+            "install-key" | "use-key" | "remove-key" => {
+                return keys::send(agent, caller, command, objects.next().await?, replies).await;
+            }
+            "force-leave" => commands::force_leave(agent, caller, objects.next().await?).await,
+            "tags" => commands::tags(agent, caller, objects.next().await?).await,
             "leave" => agent.leave().await.map(drop),
-            "event" => messages::event(agent, objects.next().await?).await,
-            "respond" => messages::respond(agent, objects.next().await?),
+            "event" => messages::event(agent, caller, objects.next().await?).await,
+            "respond" => messages::respond(agent, caller, objects.next().await?),
             "stop" => {
                 self.streams
                     .remove(&objects.next::<Control>().await?.stop)
                     .inspect(|task| task.abort());
                 Ok(())
             }
-            _ => return self.start(command, replies).await,
+            _ => return self.start(command, caller, replies).await,
         };
+        caller.record.finish(&result);
         replies.header(&result.err().map(|error| error.detail).unwrap_or_default()).await;
         Ok(())
     }
 
     /// Starts a command whose records follow its response.
-    async fn start(&mut self, command: &str, replies: &Replies) -> Result<(), String> {
+    async fn start(
+        &mut self,
+        command: &str,
+        caller: &Caller,
+        replies: &Replies,
+    ) -> Result<(), String> {
         self.streams.retain(|_, task| !task.is_finished());
         let (agent, records) = (Arc::clone(&self.agent), replies.clone());
         let task = match command {
-            "query" => messages::query(agent, self.objects.next().await?, records).await,
-            "stream" => streams::events(&agent, &self.objects.next().await?, records),
+            "query" => messages::query(agent, caller, self.objects.next().await?, records).await,
+            "stream" => streams::events(&agent, caller, &self.objects.next().await?, records),
             _ => streams::logs(&agent, &self.objects.next().await?, records).and_then(|task| {
                 if self.monitor.is_some_and(|seq| self.streams.contains_key(&seq)) {
                     return Err(Error::invalid("Monitor already exists"));
@@ -230,6 +269,7 @@ impl Session {
             }
             _ => Ok(task),
         });
+        caller.record.finish(&task);
         replies.header(task.as_ref().err().map_or("", |error| &error.detail)).await;
         self.streams.extend(task.ok().map(|task| (replies.seq, self.tasks.spawn(task))));
         Ok(())

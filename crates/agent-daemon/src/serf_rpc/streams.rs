@@ -19,6 +19,7 @@ use crate::agent::messages::notice::Notice;
 use crate::agent::messages::{Delivery, KEEP_ALIVE};
 use crate::api::{LogLine, StreamEvent};
 use crate::error::Error;
+use crate::listener::caller::Caller;
 use crate::output::printable;
 use crate::settings::choices::LogLevel;
 use crate::settings::handlers::{EventType, SERVICE};
@@ -75,13 +76,18 @@ impl<'a> From<&'a Notice> for Record<'a> {
     }
 }
 
-pub(super) fn events(agent: &Agent, body: &Body, records: Replies) -> Result<Task, Error> {
+pub(super) fn events(
+    agent: &Agent,
+    caller: &Caller,
+    body: &Body,
+    records: Replies,
+) -> Result<Task, Error> {
     let text = if body.r#type.is_empty() { "*" } else { &body.r#type };
     let types =
         text.split(',').map(|it| it.parse::<EventType>().ok().filter(|_| !it.starts_with(SERVICE)));
     let types =
         types.collect::<Option<_>>().ok_or_else(|| Error::invalid("Invalid event filter"))?;
-    let mut client = agent.messages.subscribe(types)?;
+    let mut client = agent.messages.subscribe(types, &caller.grant)?;
     Ok(Box::pin(async move {
         loop {
             // Each turn frees the queries whose time is over.

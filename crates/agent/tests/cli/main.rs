@@ -17,6 +17,8 @@ mod demo;
 mod doctor;
 mod encryption;
 mod errors;
+#[cfg(unix)]
+mod grants;
 #[cfg(target_os = "linux")]
 mod guards;
 mod habits;
@@ -36,6 +38,7 @@ mod process;
 mod reconnect;
 mod recording;
 mod replicas;
+mod scraping;
 #[cfg(unix)]
 mod serf;
 #[cfg(target_os = "linux")]

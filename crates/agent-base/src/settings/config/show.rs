@@ -124,6 +124,8 @@ fn example(arg: &Arg, id: &str) -> String {
         ("bind" | "advertise", _) => "\"10.0.0.7:7946\"".to_owned(),
         ("retry_join_file", _) => "\"/etc/mingle/peers.txt\"".to_owned(),
         ("http", _) => "\"127.0.0.1:7374\"".to_owned(),
+        ("http_socket", _) => "\"/run/mingle/http.sock\"".to_owned(),
+        ("metrics", _) => "\"10.0.0.7:9374\"".to_owned(),
         ("encrypt", _) => "\"a key of mingle keygen\"".to_owned(),
         ("keyring_file", _) => "\"/etc/mingle/keys.json\"".to_owned(),
         ("passphrase_file", _) => "\"/etc/mingle/passphrase\"".to_owned(),

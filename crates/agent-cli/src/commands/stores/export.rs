@@ -75,6 +75,18 @@ pub(super) fn is_cut_off(client: &Client, store: &str) -> Result<bool, Failure> 
         && stores.iter().any(|it| it.name == store && it.contacts == 0))
 }
 
+/// Fails if the token would hide some of the keys, because a restore with `--delete` would remove those.
+fn check_visible(client: &Client, store: &str, prefix: &str) -> Result<(), Failure> {
+    let stores: Vec<StoreView> = client.get("/v1/kv")?;
+    match stores.into_iter().find(|it| it.name == store).and_then(|it| it.prefixes) {
+        Some(own) if !own.iter().any(|it| prefix.starts_with(it)) => Err(Failure::Failed(format!(
+            "the export would be incomplete, because the token may read only the prefixes {own:?}; \
+             give one of them with --prefix, or use a token without prefixes"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the number of entries. Without the last line, an import knows that the file was cut.
 fn write(
     ExportArgs { file, prefix, of, .. }: &ExportArgs,
@@ -93,8 +105,9 @@ fn write(
     if let Some(prefix) = prefix {
         head["header"] = json!({ "prefix": prefix });
     }
-    check(to.write_all(json_line(&head).as_bytes()))?;
     let (client, path) = (client(of)?, format!("/v1/kv/{}{}", of.store, query(prefix.clone())));
+    check_visible(&client, &of.store, prefix.as_deref().unwrap_or_default())?;
+    check(to.write_all(json_line(&head).as_bytes()))?;
     let mut take = |EntryView { key, value, ttl_ms, .. }| {
         progress.add(1);
         let expires = ttl_ms.map(|ms| SystemTime::now() + Duration::from_millis(ms).min(LONGEST));

@@ -32,6 +32,7 @@ pub use self::queue::{Delivery, QueueReceiver};
 use self::queue::{QueueSender, queue};
 use super::feed::Feed;
 use crate::error::{Code, Error};
+use crate::settings::grants::{Grant, Resource};
 use crate::settings::handlers::EventType;
 
 /// The state that sending and receiving share.
@@ -70,6 +71,8 @@ type Flushes = mpsc::UnboundedReceiver<oneshot::Sender<()>>;
 pub struct Listener {
     types: Vec<EventType>,
     takes: Takes,
+    /// The permissions of a client.
+    grant: Option<Arc<Grant>>,
     queue: QueueSender,
 }
 
@@ -84,7 +87,7 @@ pub enum Takes {
 impl Listener {
     pub fn new(types: Vec<EventType>, takes: Takes) -> (Self, QueueReceiver) {
         let (queue, waiting) = queue();
-        (Self { types, takes, queue }, waiting)
+        (Self { types, takes, grant: None, queue }, waiting)
     }
 
     fn wants(&self, notice: &Notice) -> bool {
@@ -94,7 +97,11 @@ impl Listener {
             Takes::Events => !is_query,
             Takes::Queries => is_query,
         };
-        is_taken && self.types.iter().any(|of| of.matches(notice.kind(), notice.name()))
+        let named = self.grant.as_ref().zip(notice.name());
+        let is_visible = named.is_none_or(|(grant, name)| grant.sees(Resource::Event, name));
+        is_taken
+            && is_visible
+            && self.types.iter().any(|of| of.matches(notice.kind(), notice.name()))
     }
 }
 
@@ -127,7 +134,12 @@ impl Messages {
     }
 
     /// Subscribes a client. Fails if there are [`MAX_CLIENTS`] already.
-    pub fn subscribe(&self, types: Vec<EventType>) -> Result<Client, Error> {
+    pub fn subscribe(&self, types: Vec<EventType>, grant: &Arc<Grant>) -> Result<Client, Error> {
+        let mut names = types.iter().filter_map(EventType::name);
+        names.try_for_each(|name| grant.check_write(Resource::Event, name))?;
+        if types.iter().any(EventType::is_sent_by_members) {
+            grant.check_any_write(Resource::Event)?;
+        }
         let permit = Arc::clone(&self.client_permits).try_acquire_owned().map_err(|_| {
             let detail = format!(
                 "{MAX_CLIENTS} clients are already listening; close one of them, or use another \
@@ -136,7 +148,7 @@ impl Messages {
             Error::new(Code::TooManyRequests, detail)
         })?;
         let (listener, waiting) = Listener::new(types, Takes::All);
-        lock(&self.clients).push(listener);
+        lock(&self.clients).push(Listener { grant: Some(Arc::clone(grant)), ..listener });
         Ok(Client::new(waiting, permit))
     }
 

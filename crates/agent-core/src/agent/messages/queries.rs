@@ -18,6 +18,7 @@ use crate::api::{
     AnswerRequest, AnswerView, MAX_PAYLOAD, Payload, QueryRequest, SKIPPED, StreamEvent,
 };
 use crate::error::{Code, Error};
+use crate::settings::grants::{Grant, Resource};
 
 impl Messages {
     /// Asks the live members that match.
@@ -41,12 +42,15 @@ impl Messages {
     }
 
     /// Answers a query that a [`Client`](super::Client) has received.
-    pub fn answer(&self, AnswerRequest { id, payload }: &AnswerRequest) -> Result<(), Error> {
+    pub fn answer(&self, request: &AnswerRequest, grant: &Grant) -> Result<(), Error> {
+        let AnswerRequest { id, payload } = request;
         let payload = bytes(payload)?;
         if payload.len() > MAX_PAYLOAD {
             return Err(MessageError::Payload(payload.len()).into());
         }
         let query = lock(&self.open).get(id).and_then(Weak::upgrade);
+        // Numbers are easy to guess, and the error must not reveal the name of the query.
+        let query = query.filter(|query| grant.sees(Resource::Event, query.call.name()));
         let sent = query.is_some_and(|query| query.answer(payload, 0).is_ok());
         if !sent {
             let detail = format!(

@@ -1,7 +1,7 @@
 //! The commands and settings that mingle shares with Serf. `interop` has the tests with real Serf agents.
 
 mod keys;
-mod rpc;
+pub(crate) mod rpc;
 #[cfg(unix)]
 mod secrecy;
 mod settings;

@@ -45,7 +45,7 @@ fn captured(name: &str) -> Vec<u8> {
         .unwrap()
 }
 
-pub(super) fn connect(agent: &Agent, first: &[u8]) -> TcpStream {
+pub(crate) fn connect(agent: &Agent, first: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(agent.ready["serf_rpc"].as_str().unwrap()).unwrap();
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
     // The agent may close the connection first.
@@ -106,7 +106,7 @@ fn the_requests_of_a_capture_succeed_and_fail_as_with_serf_and_get_the_same_fiel
     assert_eq!(records.len(), 4);
 }
 
-pub(super) fn request(command: &str, seq: u64, body: &serde_json::Value) -> Vec<u8> {
+pub(crate) fn request(command: &str, seq: u64, body: &serde_json::Value) -> Vec<u8> {
     let objects = [&json!({ "Command": command, "Seq": seq }), body];
     objects
         .iter()
@@ -115,7 +115,7 @@ pub(super) fn request(command: &str, seq: u64, body: &serde_json::Value) -> Vec<
         .collect()
 }
 
-pub(super) fn handshake() -> Vec<u8> {
+pub(crate) fn handshake() -> Vec<u8> {
     request("handshake", 1, &json!({ "Version": 1 }))
 }
 
