@@ -97,6 +97,15 @@ pub fn cell(text: &str) -> String {
     format!("\"{}\"", escaped.replace('"', "\\\""))
 }
 
+/// Quotes a word for a shell, if it needs quotes.
+pub fn quoted(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
+    if !text.is_empty() && text.bytes().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", escape(text).replace('\'', "'\\''"))
+}
+
 /// Joins the first texts, and counts the others.
 pub fn list(all: impl IntoIterator<Item = impl ToString>, most: usize) -> String {
     let mut all = all.into_iter();

@@ -6,8 +6,13 @@ use std::net::SocketAddr;
 /// The text that replaces a key.
 const HIDDEN: &str = "(a key)";
 
+/// The start of each invitation. Its digit is the version of the format.
+pub const INVITATION_PREFIX: &str = "mingle1_";
+pub const INVITATION_VARIABLE: &str = "MINGLE_INVITATION";
+
 /// The variables of the agent that can have secrets. Its commands do not inherit them.
-pub(crate) const VARIABLES: [&str; 5] = [
+pub(crate) const VARIABLES: [&str; 6] = [
+    INVITATION_VARIABLE,
     "MINGLE_ENCRYPT",
     "MINGLE_SERF_RPC_AUTH",
     "MINGLE_SERVICE",
@@ -50,6 +55,12 @@ fn without_users(text: &str) -> String {
 
 /// Replaces a word that is a key, or the key after a `=` as in `--bind=KEY`.
 fn without_key(word: &str) -> Cow<'_, str> {
+    // The length spares names such as mingle1_backup.
+    if let Some((start, rest)) = word.split_once(INVITATION_PREFIX)
+        && rest.len() >= 20
+    {
+        return format!("{start}(an invitation)").into();
+    }
     // The word may end a sentence.
     let bare = word.trim_end_matches('.');
     let end = &word[bare.len()..];

@@ -9,8 +9,8 @@ use mingle_agent_base::settings::cli::Command;
 use mingle_agent_base::settings::config::{self, Parsed, Stop};
 use mingle_agent_base::settings::keys;
 use mingle_agent_cli::commands::{
-    self, about, council, doctor, lock, members, messages, monitor, network, services, stores, top,
-    why,
+    self, about, council, doctor, lock, members, messages, monitor, network, services, setup,
+    stores, top, why,
 };
 use mingle_agent_core::agent::reload::Source;
 use mingle_agent_daemon::{daemon, demo};
@@ -36,6 +36,8 @@ fn main() -> ExitCode {
 
 fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode, Failure> {
     match cli.command {
+        Command::Init(args) => setup::init(&args)?,
+        Command::Invite(args) => setup::invite(&args)?,
         Command::Agent(args) => return daemon::run(&args, Source::new(line, settings)),
         Command::Config(command) => config::run(&command, settings.as_ref())?,
         Command::Demo(args) => return demo::run(&args),

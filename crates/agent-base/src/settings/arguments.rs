@@ -16,17 +16,12 @@ use crate::settings::timing::time;
 /// The flags that determine how a command reaches the agent.
 #[derive(Args)]
 pub struct AgentAddress {
-    /// HTTP address of the agent: IP:PORT, https://HOST:PORT or unix:PATH
+    /// HTTP address of the agent: IP:PORT, https://HOST:PORT or unix:PATH [default: 127.0.0.1:7374]
     ///
-    /// The default port is 7374.
-    #[arg(
-        long,
-        value_name = "ADDR",
-        env = endpoint::VARIABLE,
-        default_value = endpoint::DEFAULT,
-        help_heading = heading::ASKED
-    )]
-    pub http: String,
+    /// The default port is 7374. Without an address and a token file, commands use the private
+    /// socket and the token that `mingle init` has set up.
+    #[arg(long, value_name = "ADDR", env = endpoint::VARIABLE, help_heading = heading::ASKED)]
+    pub http: Option<String>,
     /// Authenticate with the token in this file
     ///
     /// Use a token from the agent's --http-token-file. The file must not be world-readable.

@@ -11,6 +11,7 @@ pub use crate::settings::arguments::{
 };
 use crate::settings::council::{CouncilCommand, ElectArgs, LockArgs};
 use crate::settings::services::arguments::{OwnerArgs, ServicesArgs};
+use crate::settings::setup::{InitArgs, InviteArgs};
 use crate::settings::stores::KvCommand;
 use crate::settings::topics::Topics as _;
 
@@ -28,7 +29,7 @@ An agent stopped by a second signal exits with 130 (SIGINT) or 143 (SIGTERM)."
 
 /// Gossip-based cluster membership, service discovery, key-value store and distributed locks.
 ///
-/// Run "mingle agent" on each machine to form a cluster. Most other commands talk to the local
+/// Run "mingle init" on each machine to form a cluster. Most other commands talk to the local
 /// agent.
 #[derive(Parser)]
 #[command(
@@ -51,10 +52,10 @@ Two agents on one machine:
   mingle agent --name b --bind 127.0.0.1:7947 --http 127.0.0.1:7375 --join 127.0.0.1:7946
   mingle members
 
-An encrypted cluster of several machines; create one key, and copy its file to all of them:
-  mingle keygen --keyring-file keys.json
-Then run this on each of them:
-  mingle agent --bind 0.0.0.0:7946 --keyring-file keys.json --retry-join 10.0.0.1
+A secured cluster of several machines; run this on the first one, which prints an invitation:
+  mingle init
+Then run this on each of the others:
+  mingle init INVITATION
 
 ",
     exit_codes!()
@@ -62,6 +63,21 @@ Then run this on each of them:
 
 #[derive(Subcommand)]
 pub enum Command {
+    /// Set up this machine as the first member of a secured cluster, or with an invitation
+    ///
+    /// Creates the configuration, the gossip key, the state directory and an API token that the
+    /// other commands find by themselves. As root with the systemd service installed, it uses
+    /// /etc/mingle and /var/lib/mingle, and starts the service. Otherwise it uses ~/.config/mingle
+    /// and ~/.local/state/mingle.
+    ///
+    /// The command is safe to repeat, and never overwrites a setup. It writes nothing until a member
+    /// has accepted the invitation. It prints an invitation only on a terminal.
+    Init(Box<InitArgs>),
+    /// Print an invitation, with which `mingle init` adds a machine to this cluster
+    ///
+    /// The invitation contains the gossip keys from the local keyring file, so keep it secret. It
+    /// works for any number of machines, until the next key rotation.
+    Invite(InviteArgs),
     /// Run an agent, which makes this machine a member of a cluster
     ///
     /// The agent gossips with other members, and serves the HTTP API that the other commands use.

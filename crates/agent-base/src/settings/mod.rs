@@ -16,6 +16,7 @@ pub mod handlers;
 pub mod heading;
 pub mod http;
 pub mod keys;
+pub mod local;
 #[cfg(feature = "otel")]
 pub mod otel;
 #[cfg(not(feature = "otel"))]
@@ -30,6 +31,7 @@ pub mod saving;
 pub(crate) mod secret_files;
 pub mod serf;
 pub mod services;
+pub mod setup;
 pub mod size;
 pub mod stores;
 pub mod timing;

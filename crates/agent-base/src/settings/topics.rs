@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::Command;
 
 const TOPICS: [(&str, &[&str]); 6] = [
-    ("Run an agent", &["demo", "agent", "config", "reload"]),
+    ("Run an agent", &["demo", "init", "invite", "agent", "config", "reload"]),
     (
         "Members and services",
         &["members", "services", "owner", "join", "leave", "force-leave", "tags"],

@@ -15,6 +15,7 @@ pub mod monitor;
 pub mod network;
 mod progress;
 pub mod services;
+pub mod setup;
 pub mod stores;
 pub mod top;
 pub mod why;

@@ -4,13 +4,16 @@ use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
+use mingle::durable;
 use mingle::encryption::Ciphers;
 
 use super::{Agent, Security};
-use crate::output::escape;
+use crate::output::quoted;
 use crate::settings::choices::Profile;
 use crate::settings::endpoint::{ListenAddress, next_port};
 use crate::settings::keys::KeySource;
+use crate::settings::local::Layout;
+use crate::settings::plan::Plan;
 
 /// Returns a command that starts another agent and joins it to this one. The command is for this
 /// machine if other machines cannot reach this agent.
@@ -19,10 +22,32 @@ pub fn join_command(agent: &Agent) -> String {
     if gossip.ip().to_canonical().is_loopback() {
         return local_join_command(agent);
     }
+    if agent.is_from_init {
+        return "mingle init INVITATION".to_owned();
+    }
     let address = agent.cluster.local().address();
     let join = agent.transport.url().unwrap_or_else(|| address.to_string());
     let (bind, join) = (every_address(address, gossip.port()), quoted(&join));
-    format!("mingle agent --bind {bind} --join {join}{}", shared_flags(agent))
+    let state = agent.cluster.state_file();
+    let state = state.as_ref().map(|file| path_flag("--state", durable::folder_of(&file.path)));
+    let (state, token) = (state.unwrap_or_default(), token_flag(agent));
+    format!("mingle agent --bind {bind} --retry-join {join}{}{state}{token}", shared_flags(agent))
+}
+
+/// Returns `true` if `mingle invite` works for the agent with these settings.
+pub fn is_from_init(plan: &Plan) -> bool {
+    let socket = Layout::find().ok().flatten().map(|(_, it)| ListenAddress::Socket(it.socket));
+    let is_served = |it| plan.http() == it || plan.http_socket.as_ref() == Some(&it);
+    plan.transport.is_udp() && socket.is_some_and(is_served)
+}
+
+/// A member without a token would let all its users change the data of the whole cluster.
+fn token_flag(agent: &Agent) -> String {
+    agent.access.token().map(|(_, file)| path_flag("--http-token-file", &file)).unwrap_or_default()
+}
+
+fn path_flag(flag: &str, path: &Path) -> String {
+    format!(" {flag} {}", quoted(&path.to_string_lossy()))
 }
 
 /// Returns a command that starts a second agent on this machine.
@@ -42,8 +67,9 @@ fn local_join_command(agent: &Agent) -> String {
     let join = agent.transport.url().unwrap_or_else(|| gossip.to_string());
     let [bind, http, join] = [bind.to_string(), http, join].map(|text| quoted(&text));
     format!(
-        "mingle agent --name {name} --bind {bind} --http {http} --join {join}{}",
-        shared_flags(agent)
+        "mingle agent --name {name} --bind {bind} --http {http} --join {join}{}{}",
+        shared_flags(agent),
+        token_flag(agent)
     )
 }
 
@@ -52,7 +78,8 @@ pub fn public_command(agent: &Agent) -> String {
     let gossip = agent.cluster.local_addr();
     let (name, bind) = (quoted(agent.cluster.name()), every_address(gossip, gossip.port()));
     let key = if agent.security.is_encrypted() { "" } else { " --encrypt KEY" };
-    format!("mingle agent --name {name} --bind {bind}{}{key}", shared_flags(agent))
+    let token = token_flag(agent);
+    format!("mingle agent --name {name} --bind {bind}{}{key}{token}", shared_flags(agent))
 }
 
 /// Returns the wildcard address of the same family as `of`, quoted because some shells expand
@@ -65,24 +92,14 @@ fn every_address(of: SocketAddr, port: u16) -> String {
     quoted(&SocketAddr::new(ip, port).to_string())
 }
 
-/// Quotes a word for a shell, if it needs quotes.
-fn quoted(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
-    if !text.is_empty() && text.bytes().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", escape(text).replace('\'', "'\\''"))
-}
-
 /// Returns the flags that must be the same on all members.
 fn shared_flags(agent: &Agent) -> String {
     let mut flags = String::new();
     if agent.security == Security::Encrypted {
         let changing = agent.changing.try_lock().ok();
-        let file = |flag, file: &Path| format!(" {flag} {}", quoted(&file.to_string_lossy()));
         flags += &match changing.as_ref().map(|changing| &changing.key_source) {
-            Some(KeySource::KeyringFile(path)) => file("--keyring-file", path),
-            Some(KeySource::PassphraseFile(path)) => file("--passphrase-file", path),
+            Some(KeySource::KeyringFile(path)) => path_flag("--keyring-file", path),
+            Some(KeySource::PassphraseFile(path)) => path_flag("--passphrase-file", path),
             Some(KeySource::Given) | None => " --encrypt KEY".to_owned(),
         };
     }

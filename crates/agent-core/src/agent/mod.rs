@@ -102,6 +102,8 @@ pub struct Agent {
     pub label: String,
     pub ciphers: Ciphers,
     pub security: Security,
+    /// `true` if new members can join with an invitation.
+    pub is_from_init: bool,
     pub recording: Option<Recording>,
     pub started: Instant,
     /// The events for clients.
@@ -202,6 +204,7 @@ impl Agent {
             label: String::new(),
             ciphers: Ciphers::default(),
             security,
+            is_from_init: false,
             recording: None,
             started: Instant::now(),
             feed,

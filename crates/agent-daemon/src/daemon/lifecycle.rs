@@ -28,7 +28,7 @@ use crate::agent::handlers::{ContactRequest, Handlers};
 use crate::agent::logs::Logs;
 use crate::agent::reload::{Changing, Source, reload};
 use crate::agent::stores::Stores;
-use crate::agent::{Agent, Security, findings, moved, targets};
+use crate::agent::{Agent, Security, findings, invitation, moved, targets};
 use crate::api::LeaveAnswer;
 use crate::exit::{self, Failure};
 use crate::listener::{self, Connections};
@@ -183,6 +183,7 @@ async fn open(
         stores,
         http_socket: plan.http_socket.clone(),
         access: Arc::clone(&plan.access),
+        is_from_init: invitation::is_from_init(plan),
         audit: Audit::new(plan.audit_log),
         ..base
     })

@@ -105,7 +105,9 @@ pub(crate) fn text(agent: &Agent) -> String {
     for warning in findings::texts(&agent.findings_at_start()) {
         let _ = writeln!(text, "  warning: {warning}");
     }
-    if gossip.ip().to_canonical().is_loopback() {
+    if agent.is_from_init {
+        let _ = writeln!(text, "To add a machine, get an invitation with \"mingle invite\".");
+    } else if gossip.ip().to_canonical().is_loopback() {
         let _ = writeln!(text, "To join it from another agent on this machine:");
         let _ = writeln!(text, "  {}", join_command(agent));
         let remedy = if agent.security.is_encrypted() { "" } else { " (KEY: mingle keygen)" };

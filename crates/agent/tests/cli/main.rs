@@ -25,6 +25,8 @@ mod habits;
 #[cfg(target_os = "linux")]
 mod handlers;
 mod http;
+#[cfg(unix)]
+mod init;
 mod input;
 #[cfg(target_os = "linux")]
 mod jobs;

@@ -21,6 +21,8 @@ pub(crate) fn mingle(args: &[&str]) -> Command {
     for (variable, _) in std::env::vars().filter(|(name, _)| is_ours(name)) {
         command.env_remove(variable);
     }
+    // The developer may have run `mingle init`.
+    command.env("XDG_CONFIG_HOME", "/nonexistent");
     // Repeats all tests on another transport.
     if let Ok(transport) = std::env::var("TEST_TRANSPORT") {
         command.env("MINGLE_TRANSPORT", transport);

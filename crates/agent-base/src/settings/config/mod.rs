@@ -50,6 +50,10 @@ impl Settings {
         settings().iter().map(text).collect()
     }
 
+    pub fn agent(&self) -> Result<AgentArgs, Failure> {
+        Ok(AgentArgs::from_arg_matches(&self.matches).map_err(Stop::Usage)?)
+    }
+
     /// Returns warnings about probable mistakes in variables and files.
     pub fn warnings(&self) -> Vec<String> {
         let variables = variables::strange(std::env::vars_os());
@@ -77,6 +81,20 @@ pub fn parse(line: &[OsString]) -> Result<Parsed, Stop> {
     let cli = Cli::from_arg_matches(&matches).map_err(Stop::Usage)?;
     let settings = agent(&matches).cloned().map(|matches| Settings { matches, values });
     Ok(Parsed { cli, settings })
+}
+
+/// Parses the flags of an agent and the files that they name, whatever the environment says.
+pub fn without_environment(flags: impl IntoIterator<Item = OsString>) -> Result<Settings, Failure> {
+    let line = Vec::from_iter(["mingle", "agent"].map(OsString::from).into_iter().chain(flags));
+    let given = without_variables().try_get_matches_from(&line).map_err(Stop::Usage)?;
+    let values = Values::read(&[], &paths(&given, "config"))?;
+    let matches = with_values(&["agent".to_owned()], &line, &values)?;
+    Ok(Settings { matches: agent(&matches).expect("the line is for an agent").clone(), values })
+}
+
+/// Formats one setting for a file.
+pub fn line(id: &str, value: &impl serde::Serialize) -> String {
+    format!("{id} = {}\n", toml::Value::try_from(value).expect("a setting is not null"))
 }
 
 /// Returns the path of the chosen subcommand, its definition, and its arguments.

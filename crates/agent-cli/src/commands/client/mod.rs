@@ -23,14 +23,13 @@ pub(crate) use self::follow::{Step, gap_json, gap_line};
 pub(crate) use self::streams::read_ahead;
 use crate::api::Problem;
 use crate::exit::Failure;
+use crate::output;
 use crate::process::unit;
 use crate::settings::access;
 use crate::settings::cli::AgentAddress;
 use crate::settings::endpoint::{self, Plaintext, Target};
+use crate::settings::local::{Layout, UNIT_SOCKET};
 use crate::settings::tokens::Tokens;
-
-/// The socket of the recipes for systemd.
-const UNIT_SOCKET: &str = "/run/mingle/http.sock";
 
 /// A client for one agent.
 #[derive(Clone)]
@@ -38,6 +37,8 @@ pub(crate) struct Client {
     http: Agent,
     target: Target,
     token_file: Option<PathBuf>,
+    /// The setup of `mingle init`, unless the user has named the agent and its token.
+    setup: Option<Layout>,
     /// The header for the token that the file contained when it was last read.
     authorization: Arc<Mutex<Option<String>>>,
     timeout: Duration,
@@ -116,8 +117,21 @@ impl Client {
     /// Makes a client whose requests fail after `timeout`.
     pub(crate) fn new(agent: &AgentAddress, timeout: Duration) -> Result<Self, Failure> {
         let plaintext = if agent.http_insecure { Plaintext::Anywhere } else { Plaintext::Here };
-        let target = Target::parse(&agent.http, plaintext)?;
-        let token_file = agent.http_token_file.clone();
+        let given = agent.http.as_deref().map(|it| Target::parse(it, plaintext)).transpose()?;
+        let is_socket = given.as_ref().is_none_or(|it| matches!(it, Target::Socket(_)));
+        let found = (is_socket && agent.http_token_file.is_none()).then(Layout::find);
+        let (setup, contact) = found.transpose()?.flatten().unzip();
+        let contact = contact.filter(|contact| {
+            let socket = Target::Socket(contact.socket.clone());
+            given.as_ref().is_none_or(|given| *given == socket) && contact.is_permitted()
+        });
+        let (target, token_file) = match contact {
+            Some(contact) => (Target::Socket(contact.socket), Some(contact.token_file)),
+            None => (
+                given.unwrap_or_else(|| Target::Url(format!("http://{}", endpoint::DEFAULT))),
+                agent.http_token_file.clone(),
+            ),
+        };
         let authorization = Arc::new(Mutex::new(authorization(token_file.as_deref())?));
         let config =
             Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
@@ -146,6 +160,7 @@ impl Client {
             http,
             target,
             token_file,
+            setup,
             authorization,
             timeout,
             deadline: None,
@@ -289,9 +304,18 @@ impl Client {
         }
         Err(match serde_json::from_slice::<Problem>(&self.body(response)?) {
             Ok(problem) if problem.status == 401 => {
-                let detail = "the token is missing or wrong; name its file with --http-token-file \
-                              or MINGLE_HTTP_TOKEN_FILE";
-                Problem { detail: detail.to_owned(), ..problem }.into()
+                let remedy = match (&self.setup, &self.token_file) {
+                    (Some(_), None) => "run the command as root, or ",
+                    (Some(_), Some(_)) => {
+                        "send the agent SIGHUP if its token file has changed, or "
+                    }
+                    (None, _) => "",
+                };
+                let detail = format!(
+                    "the token is missing or wrong; {remedy}name its file with --http-token-file \
+                     or MINGLE_HTTP_TOKEN_FILE"
+                );
+                Problem { detail, ..problem }.into()
             }
             Ok(problem) => problem.into(),
             Err(_) if (502..=504).contains(&status.as_u16()) => Failure::Unreachable(format!(
@@ -345,6 +369,15 @@ impl Client {
                 "the server at {target} closed the connection without an HTTP response: the agent \
                  may have just stopped, this may be its gossip port, or it may need https://"
             ),
+            _ if let Some(setup) = &self.setup
+                && !setup.is_system
+                && *target == Target::Socket(setup.socket.clone()) =>
+            {
+                let file = output::quoted(&setup.config_file().to_string_lossy());
+                format!(
+                    "no agent responds at {target}: start it with \"mingle agent --config {file}\""
+                )
+            }
             _ if *target != Target::Socket(UNIT_SOCKET.into())
                 && Path::new(UNIT_SOCKET).exists() =>
             {
