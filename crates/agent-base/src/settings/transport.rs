@@ -63,7 +63,8 @@ pub struct TransportArgs {
     ///
     /// Clusters that share a CA need different labels. With websocket, the default is the system
     /// trust store. The file may contain several CAs. Removing a CA closes the connections of
-    /// members that use it.
+    /// members that use it. To evict a member, append a certificate revocation list (CRL) that lists
+    /// its certificate. The agent rereads the file within 20 seconds of a change.
     #[arg(
         long,
         value_name = "FILE",

@@ -1,5 +1,7 @@
 //! Agents that do not use UDP.
 
+mod revocation;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -108,7 +108,7 @@ pub use websocket::{Route, Tokens, Url, WebSocket};
 #[doc(hidden)]
 pub mod unstable {
     pub use super::tls::causes::explain;
-    pub use super::tls::{Authority, Chain, certificates, provider};
+    pub use super::tls::{Authority, Chain, certificates, client, provider};
 }
 
 /// Sends and receives packets and streams at one address.

@@ -1,5 +1,7 @@
 //! Certificates that expire, change or are unfit, on all transports that use them.
 
+mod revocation;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -5,15 +5,18 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
-use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;
+use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::client::{Resumption, WantsClientCert, WebPkiServerVerifier};
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, ServerName, UnixTime,
+};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{ClientConfig, ConfigBuilder, Error, RootCertStore, Side};
 
 use super::renewal::{PAUSE, Renewal};
-use super::verifier::AnyName;
+use super::revocations::Revocations;
+use super::verifier::{AnyName, Unrevoked};
 use super::{Chain, IdentityError, causes, chain, fast_provider, pem};
 use crate::host::runtime::timeout;
 use crate::transport::refusal::Explained;
@@ -34,17 +37,24 @@ struct Shared {
 /// The authorities at one time.
 #[derive(Debug)]
 pub(super) struct Roots {
-    certificates: Vec<CertificateDer<'static>>,
-    pub(super) servers: Arc<WebPkiServerVerifier>,
+    bundle: Bundle,
+    pub(super) servers: Arc<dyn ServerCertVerifier>,
     pub(super) clients: Arc<dyn ClientCertVerifier>,
 }
 
+/// The content of a CA file.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Bundle {
+    certificates: Vec<CertificateDer<'static>>,
+    revocation_lists: Vec<CertificateRevocationListDer<'static>>,
+}
+
 impl Authority {
-    /// Reads the certificates of authorities from a file in PEM format.
+    /// Reads the certificates of authorities, and their CRLs, from a file in PEM format.
     ///
     /// # Errors
     ///
-    /// Fails if the file can't be read, or has no such certificate.
+    /// Fails if the file can't be read, has no such certificate, or has an invalid CRL.
     pub fn read(path: &Path) -> Result<Self, IdentityError> {
         Self::new(Some(path), PAUSE)
     }
@@ -56,7 +66,7 @@ impl Authority {
     }
 
     fn new(path: Option<&Path>, pause: Duration) -> Result<Self, IdentityError> {
-        let roots = watch::Sender::new(Arc::new(Roots::new(path, certificates(path)?)?));
+        let roots = watch::Sender::new(Arc::new(Roots::new(path, Bundle::read(path)?)?));
         let (path, renewal) = (path.map(Path::to_owned), Renewal::every(pause));
         Ok(Self(Arc::new(Shared { path, roots, renewal })))
     }
@@ -71,11 +81,11 @@ impl Authority {
         if path.is_some_and(pem::is_pipe) {
             return Ok(false);
         }
-        let certificates = certificates(path)?;
-        if certificates == self.roots().certificates {
+        let bundle = Bundle::read(path)?;
+        if bundle == self.roots().bundle {
             return Ok(false);
         }
-        self.0.roots.send_replace(Arc::new(Roots::new(path, certificates)?));
+        self.0.roots.send_replace(Arc::new(Roots::new(path, bundle)?));
         Ok(true)
     }
 
@@ -112,32 +122,53 @@ impl Authority {
     }
 }
 
-fn certificates(path: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
-    match path {
-        Some(path) => pem::certificates(path, &pem::read(path)?),
-        #[cfg(feature = "websocket")]
-        None => Ok(rustls_native_certs::load_native_certs().certs),
-        #[cfg(not(feature = "websocket"))]
-        None => Ok(Vec::new()),
+/// Returns the settings of a client that shows no certificate, and trusts the content of a CA file.
+///
+/// # Errors
+///
+/// Fails like [`Authority::read`].
+pub fn client(path: &Path, content: &[u8]) -> Result<ClientConfig, IdentityError> {
+    let config = Roots::new(Some(path), Bundle::decode(path, content)?)?.client(None);
+    config
+        .map_err(|error| IdentityError::Unusable { path: path.to_owned(), why: error.to_string() })
+}
+
+impl Bundle {
+    fn read(path: Option<&Path>) -> Result<Self, IdentityError> {
+        match path {
+            Some(path) => Self::decode(path, &pem::read(path)?),
+            #[cfg(feature = "websocket")]
+            None => Ok(Self {
+                certificates: rustls_native_certs::load_native_certs().certs,
+                ..Self::default()
+            }),
+            #[cfg(not(feature = "websocket"))]
+            None => Ok(Self::default()),
+        }
+    }
+
+    fn decode(path: &Path, content: &[u8]) -> Result<Self, IdentityError> {
+        let certificates = pem::certificates(path, content)?;
+        Ok(Self { certificates, revocation_lists: pem::revocation_lists(path, content)? })
     }
 }
 
 impl Roots {
-    fn new(
-        path: Option<&Path>,
-        certificates: Vec<CertificateDer<'static>>,
-    ) -> Result<Self, IdentityError> {
+    fn new(path: Option<&Path>, bundle: Bundle) -> Result<Self, IdentityError> {
+        let path = path.unwrap_or(Path::new("the system"));
         let mut store = RootCertStore::empty();
-        store.add_parsable_certificates(certificates.iter().cloned());
+        store.add_parsable_certificates(bundle.certificates.iter().cloned());
         let (store, provider) = (Arc::new(store), Arc::new(fast_provider()));
         let servers =
             WebPkiServerVerifier::builder_with_provider(Arc::clone(&store), Arc::clone(&provider));
         let clients = WebPkiClientVerifier::builder_with_provider(store, provider);
         let (Ok(servers), Ok(clients)) = (servers.build(), clients.build()) else {
-            let path = path.unwrap_or(Path::new("the system"));
             return Err(IdentityError::unfit(path, "contains no valid CA certificate"));
         };
-        Ok(Self { certificates, servers, clients })
+        let revocations = Revocations::new(&bundle.certificates, &bundle.revocation_lists);
+        let revocations = Arc::new(revocations.map_err(|why| IdentityError::unfit(path, &why))?);
+        let servers = Arc::new(Unrevoked(servers, Arc::clone(&revocations)));
+        Ok(Self { bundle, servers, clients: Arc::new(Unrevoked(clients, revocations)) })
     }
 
     /// Returns the settings of a client that checks the names of servers.
@@ -145,7 +176,8 @@ impl Roots {
         let builder: ConfigBuilder<_, WantsClientCert> =
             ClientConfig::builder_with_provider(Arc::new(fast_provider()))
                 .with_safe_default_protocol_versions()?
-                .with_webpki_verifier(Arc::clone(&self.servers));
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::clone(&self.servers));
         let mut config = match shown {
             Some(it) => {
                 builder.with_client_auth_cert(it.certificates.clone(), it.key.clone_key())?

@@ -60,7 +60,8 @@ pub(in crate::transport) fn by_peer(alert: Alert) -> Explained {
              URL, and read the peer's log"
         }
         Alert::CertificateRevoked => {
-            "the peer says that this node's certificate is revoked; renew it"
+            "the peer rejects this node's certificate, because it or an intermediate one is \
+             revoked; issue a new certificate with a new key"
         }
         Alert::CertificateRequired => {
             "the peer requires a certificate, and this node has none; give it one from the peer's \
@@ -91,6 +92,10 @@ pub(in crate::transport) fn by_this_node(alert: Alert, text: &str) -> Explained 
             "this node does not trust the CA of the peer's certificate; give the peer a \
              certificate from this node's CA, including all intermediates, or add the peer's CA \
              to this node's CA file"
+        }
+        Alert::CertificateRevoked => {
+            "the peer's certificate or an intermediate one is revoked by a CRL in this node's CA \
+             file; if the peer belongs in the cluster, give it a new certificate with a new key"
         }
         Alert::UnsupportedCertificate => {
             "the extended key usage of the peer's certificate is too narrow; issue one with \
@@ -125,6 +130,10 @@ pub(super) fn own(error: &Error) -> String {
         Alert::UnknownCA | Alert::DecryptError => {
             "has a certificate that the CA has not issued; append the intermediate certificates \
              to it, or add its issuer to the CA file"
+        }
+        Alert::CertificateRevoked => {
+            "has a certificate that is revoked by a CRL in the CA file, or whose intermediate CA \
+             is; issue a new certificate with a new key"
         }
         Alert::UnsupportedCertificate => {
             "has a certificate whose extended key usage lacks clientAuth, which members need to \

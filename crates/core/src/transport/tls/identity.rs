@@ -16,7 +16,10 @@ use crate::sync::lock;
 /// A node's certificate and private key, and the authority that issues those of all members.
 ///
 /// The files are read again within 20 s of a change. A connection ends when the certificate that its
-/// peer has shown expires, or when the authority of that certificate is removed from the file.
+/// peer has shown expires or is revoked, or when the authority of that certificate is removed from the file.
+///
+/// To revoke certificates, append a certificate revocation list (CRL) in PEM format to the authority's
+/// file. A CA in that file must have signed the CRL. All CRLs in the file apply, even expired ones.
 #[derive(Clone, Debug)]
 pub struct Identity(Arc<Shared>);
 
@@ -126,8 +129,8 @@ impl Identity {
     ///
     /// # Errors
     ///
-    /// Fails if a file can't be read or has something else, or if a peer with the same authority
-    /// would refuse the certificate for its dates, its issuer, its form or its key usage.
+    /// Fails if a file can't be read or has something else, if a CRL is invalid, or if a peer with the
+    /// same authority would refuse the certificate for its dates, issuer, form, key usage or revocation.
     pub fn read(
         certificate: impl Into<PathBuf>,
         key: impl Into<PathBuf>,

@@ -7,6 +7,7 @@ mod identity;
 pub(super) mod names;
 mod pem;
 mod renewal;
+mod revocations;
 mod stream;
 mod verifier;
 
@@ -18,7 +19,7 @@ use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::crypto::ring::{self, kx_group};
 use tokio_rustls::rustls::pki_types::ServerName;
 
-pub use authority::Authority;
+pub use authority::{Authority, client};
 pub use chain::Chain;
 pub use identity::{Identity, IdentityError};
 pub use pem::certificates;

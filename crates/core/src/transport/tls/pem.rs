@@ -6,7 +6,9 @@ use std::path::Path;
 
 use mingle_proto::{TextError, decode_text};
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
+};
 
 use super::IdentityError;
 
@@ -20,6 +22,24 @@ pub fn certificates(
     content: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
     sections(path, content, "certificate", &INSTEAD_OF_CERTIFICATES)
+}
+
+/// Returns the certificate revocation lists in the content of a file, if it has any.
+pub(super) fn revocation_lists(
+    path: &Path,
+    content: &[u8],
+) -> Result<Vec<CertificateRevocationListDer<'static>>, IdentityError> {
+    // Many CAs publish their CRLs in DER, and the parser would skip an appended one as a comment.
+    if content.split(|&byte| byte == b'\n').any(|line| matches!(line, [SEQUENCE, 0x81..=0x83, ..]))
+    {
+        let why = "contains binary data, such as a CRL in DER format; convert a CRL with \
+                   \"openssl crl -inform DER -in FILE\" before you append it";
+        return Err(IdentityError::unfit(path, why));
+    }
+    match sections(path, content, "CRL", &[]) {
+        Err(IdentityError::Missing { .. }) => Ok(Vec::new()),
+        found => found,
+    }
 }
 
 /// Returns the first private key in the content of a file.

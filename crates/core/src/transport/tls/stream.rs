@@ -17,8 +17,8 @@ use super::causes::in_words;
 use crate::host::runtime::timeout;
 use crate::transport::refusal::Explained;
 
-/// An encrypted stream. It fails once the peer's certificate has expired, or its authority is no
-/// longer trusted.
+/// An encrypted stream. It fails once the peer's certificate has expired or is revoked, or its
+/// authority is no longer trusted.
 pub struct Secured<S> {
     /// Boxed, because it has more than a kilobyte, and tasks and channels reserve room for many.
     stream: Box<TlsStream<S>>,

@@ -125,11 +125,12 @@ impl WebSocket {
     }
 
     /// Trusts only certificates of this authority, from a file in PEM format. Default: all that the
-    /// system trusts. The file is read again when it changes, like those of an [`Identity`].
+    /// system trusts. The file may contain CRLs and is read again when it changes, like that of an
+    /// [`Identity`].
     ///
     /// # Errors
     ///
-    /// Fails if the file can't be read, or has no certificate.
+    /// Fails if the file can't be read, has no certificate, or has an invalid CRL.
     pub fn authority(self, path: impl AsRef<Path>) -> Result<Self, IdentityError> {
         Ok(self.trusting(Authority::read(path.as_ref())?))
     }
