@@ -19,6 +19,8 @@ const RESTART: Duration = Duration::from_secs(5);
 /// The time in which a message arrives on a LAN, with one retransmission.
 const IN_TRANSIT: Duration = Duration::from_millis(250);
 const UNHEARD: &str = "it has not listed the members that it knows in time";
+const UNKNOWN: &str = "no member has this name";
+const OWN: &str = "it runs the rotation; run that on another member";
 const STRANDED: &str = "it has reached none of its seeds, which may know other members; wait until a \
                         seed responds, or correct its seeds";
 
@@ -44,6 +46,8 @@ impl Serf {
             is_urgent: false,
             missing: BTreeMap::new(),
             failed: BTreeSet::new(),
+            excluded: BTreeSet::new(),
+            recipients: BTreeSet::new(),
             taking_part: BTreeSet::new(),
             drained: None,
         }
@@ -60,6 +64,8 @@ pub struct Rotation {
     missing: BTreeMap<Arc<str>, String>,
     /// The missing members that are not asked again.
     failed: BTreeSet<Arc<str>>,
+    excluded: BTreeSet<Arc<str>>,
+    recipients: BTreeSet<Arc<str>>,
     /// The members that have answered the last request.
     taking_part: BTreeSet<Arc<str>>,
     /// The time by which messages under the old key have arrived. A removal before that would break their streams.
@@ -82,6 +88,9 @@ pub enum RotationError {
     /// This node does not know its cluster yet.
     #[error("{}", NotJoined)]
     NotJoined,
+    /// [`Rotation::missing`] has the names that [`Rotation::excluding`] cannot accept.
+    #[error("no key has changed, because a member cannot be excluded; correct the names")]
+    Exclusion,
 }
 
 impl Rotation {
@@ -90,6 +99,23 @@ impl Rotation {
     pub const fn despite_missing(mut self, goes_on: bool) -> Self {
         self.is_urgent = goes_on;
         self
+    }
+
+    /// Never sends the new key to the members with these names, whether they are alive or not. They are
+    /// locked out afterwards. The rotation fails before any change if a name is unknown, or this node's own.
+    ///
+    /// This stops only an unattended machine. An attacker who has the old key can join under another name,
+    /// or ask any member for the new key during the rotation. To evict a hostile machine, use TLS and revoke
+    /// its certificate first.
+    pub fn excluding(mut self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.excluded.extend(names.into_iter().map(|name| name.as_ref().into()));
+        self
+    }
+
+    /// Returns the members to which the new key has been sent so far, including those that did not respond.
+    #[must_use]
+    pub const fn recipients(&self) -> &BTreeSet<Arc<str>> {
+        &self.recipients
     }
 
     /// Returns the members that have failed or warned, with the reason. Escape it before you show it.
@@ -123,14 +149,19 @@ impl Rotation {
     pub async fn abort(&self) {
         if let Some(undo) = self.steps.undo() {
             // A member that misses this only keeps a spare key.
-            let _ = self.serf.keys_of(&undo, |name| !self.failed.contains(name)).await;
+            let _ = self.serf.keys_of(&undo, |name| self.is_asked(name)).await;
         }
+    }
+
+    fn is_asked(&self, name: &str) -> bool {
+        !self.failed.contains(name) && !self.excluded.contains(name)
     }
 
     async fn step(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
         if self.taking_part.is_empty() {
             self.wait_for_restarts().await;
             self.take_census().await.map_err(|_| RotationError::NotJoined)?;
+            self.check_exclusions()?;
         }
         if let Some(drained) = self.drained.filter(|&at| !self.is_urgent && at > Instant::now()) {
             sleep_until(drained).await;
@@ -161,16 +192,34 @@ impl Rotation {
             census = Census::take(cluster).await?;
         }
         for (names, why) in [(census.stranded, STRANDED), (census.unheard, UNHEARD)] {
-            self.missing.extend(names.into_iter().map(|name| (name, why.to_owned())));
+            let names = names.into_iter().filter(|name| !self.excluded.contains(name));
+            self.missing.extend(names.map(|name| (name, why.to_owned())));
         }
         Ok(())
+    }
+
+    /// Fails for a misspelt name, because the member that was meant would receive the key.
+    fn check_exclusions(&mut self) -> Result<(), RotationError> {
+        let cluster = &self.serf.0.core.cluster;
+        let Census { absent, expired, .. } = Census::local(cluster);
+        let mut result = Ok(());
+        for name in &self.excluded {
+            let is_known =
+                cluster.member(name).is_some() || absent.contains(name) || expired.contains(name);
+            if !is_known || **name == *cluster.name() {
+                let why = if is_known { OWN } else { UNKNOWN };
+                self.missing.insert(Arc::clone(name), why.to_owned());
+                result = Err(RotationError::Exclusion);
+            }
+        }
+        result
     }
 
     /// Waits for members that have only just left, because they would come back with the old key.
     async fn wait_for_restarts(&self) {
         let may_return = || {
             let members = self.serf.0.core.cluster.members();
-            members.iter().any(|it| {
+            members.iter().filter(|it| !self.excluded.contains(it.name())).any(|it| {
                 let age = host::wall_clock().duration_since(it.since);
                 it.state == State::Left && age.is_ok_and(|age| age < RESTART)
             })
@@ -186,9 +235,12 @@ impl Rotation {
 
     /// Returns the keys that each member has reported.
     async fn send(&mut self, request: &KeyRequest) -> Result<Vec<Vec<Key>>, RotationError> {
-        let is_asked = |name: &str| !self.failed.contains(name);
+        let is_asked = |name: &str| self.is_asked(name);
         let mut reports =
             self.serf.keys_of(request, is_asked).await.map_err(|_| RotationError::Stopped)?;
+        if let KeyRequest::Install(_) | KeyRequest::UseAmong(..) = request {
+            self.recipients.extend(reports.keys().cloned());
+        }
         // A member that restarts leaves for a moment, and would come back without the later steps.
         let before = std::mem::take(&mut self.taking_part);
         for member in &before {

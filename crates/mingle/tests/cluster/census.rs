@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use mingle::join::Census;
 use mingle::serf::{KeyReport, RotationError, Serf};
-use mingle::{Builder, Cluster, Config, Item, Key, Keyring};
+use mingle::{Builder, Cluster, Config, Item, Key, Keyring, Mark};
 
-use crate::common::{eventually, loopback, quick};
+use crate::common::{eventually, loopback, quick, soon};
 
 async fn start(builder: Builder, seed: &Cluster) -> Cluster {
     let node = builder.start().await.unwrap();
@@ -94,4 +94,25 @@ async fn a_rotation_stops_if_a_member_leaves_between_its_steps() {
     b.leave().await.unwrap();
     assert_eq!(rotation.next().await, Err(RotationError::Members));
     assert_eq!(a.list_keys(), [old]);
+}
+
+#[tokio::test]
+async fn an_excluded_serf_agent_is_not_sent_the_key_even_by_an_aborted_rotation() {
+    let (a, new) = (with_keys("a").await, key(2));
+    let agent = loopback("agent").mark(Mark::Plain).keyring(Keyring::new(vec![key(1)]));
+    let agent = start(agent, &a).await;
+    let mut messages = agent.messages();
+    let mut rotation = Serf::open(&a).rotate(new.clone()).excluding(["agent"]);
+    assert_eq!(rotation.next().await.unwrap().map(|(_, members)| members), Some(1));
+    assert_eq!(*rotation.recipients(), ["a".into()].into());
+    // The request that takes the key back contains it too.
+    rotation.abort().await;
+    a.send("agent", b"end".to_vec()).await.unwrap();
+    loop {
+        let Some(Item::Item(message)) = soon(messages.next()).await else { panic!("no message") };
+        assert!(!message.payload.windows(32).any(|bytes| bytes == new.as_bytes()));
+        if message.payload.starts_with(b"end") {
+            break;
+        }
+    }
 }
