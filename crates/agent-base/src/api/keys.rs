@@ -70,13 +70,18 @@ pub struct ClusterKeysRequest {
 }
 
 /// A request to replace the keys of all members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RotationRequest {
     /// `true` to lock out the members that are missing, instead of stopping.
     #[serde(default)]
     pub compromised: bool,
+    /// The names of members that must not receive the new key. An unknown name stops the rotation before
+    /// any change. This locks out only an unattended machine; evicting a hostile one needs TLS.
+    // Agents before 0.6 reject the field, so it is sent only if it matters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
 }
 
 /// The data of a `rotation` event: a step that all members have carried out, or the result.
@@ -98,6 +103,9 @@ pub struct RotationStep {
     /// 1,024 from the last day. Any that still runs is locked out. Only in the result.
     #[serde(default)]
     pub skipped: Vec<String>,
+    /// The names of the members to which the new key was sent. Only in the result.
+    #[serde(default)]
+    pub recipients: Vec<String>,
     /// The reason why it has stopped; `null` otherwise.
     pub error: Option<String>,
 }

@@ -403,11 +403,13 @@ pub enum KeysCommand {
     /// Generates a key, installs it on all members, makes it the primary key, and removes the old
     /// keys. Members save each step to their keyring files. If any members are dead, do not respond
     /// or have no keyring file, the rotation stops and lists them. An interrupted rotation is safe
-    /// to run again. Only --compromised locks members out.
+    /// to run again. Only --compromised and --exclude lock members out.
     ///
     /// The new key is sent encrypted with the old key, so an attacker who has the old key and can
     /// read the traffic also learns the new key.
-    #[command(after_help = "Example:\n  mingle keys rotate")]
+    #[command(
+        after_help = "Examples:\n  mingle keys rotate\n  mingle keys rotate --compromised --exclude web-3"
+    )]
     Rotate(RotateArgs),
     /// List the installed keys, primary key first
     #[command(after_help = "Example:\n  mingle keys list --json", visible_alias = "ls")]
@@ -460,8 +462,18 @@ pub struct KeyArgs {
 #[derive(Args)]
 pub struct RotateArgs {
     /// Lock out and list unavailable members instead of stopping
+    ///
+    /// Every member that responds still receives the new key, even a stolen one, unless you name it
+    /// with --exclude. The command lists the recipients.
     #[arg(long)]
     pub compromised: bool,
+    /// Lock out this member by not sending it the new key (repeatable)
+    ///
+    /// Exclusion stops only an unattended machine. An attacker who has the old key can join under
+    /// another name, or ask any member for the new key during the rotation. To evict a hostile
+    /// machine, use --transport tls or quic, and revoke its certificate first.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub exclude: Vec<String>,
     #[command(flatten)]
     pub agent: AgentAddress,
     /// Print each step as one line of JSON

@@ -110,10 +110,11 @@ fn cluster_text(ClusterKeysView { members }: &ClusterKeysView) -> String {
 
 fn rotate(args: &RotateArgs) -> Result<(), Failure> {
     let client = Client::new(&args.agent, LONG_TIMEOUT)?;
-    let request = RotationRequest { compromised: args.compromised };
+    let request = RotationRequest { compromised: args.compromised, exclude: args.exclude.clone() };
     for event in client.post_for_events("/v1/cluster/keys/rotate", request)? {
         let StreamEvent::Rotation(step) = event? else { continue };
-        output::write(&if args.json { output::json_line(&step) } else { step_text(&step) })?;
+        let text = || step_text(&step) + &recipients_text(&step, args);
+        output::write(&if args.json { output::json_line(&step) } else { text() })?;
         match (step.error, step.step.as_str()) {
             (Some(why), _) => return Err(Failure::Failed(printable(&why))),
             (None, "done") => return Ok(()),
@@ -150,6 +151,27 @@ fn step_text(
         let _ = writeln!(text, "skipped {count} ({names}); any that still runs needs the new key");
     }
     text
+}
+
+/// Says who has the new key, if the rotation is meant to keep it from someone.
+fn recipients_text(
+    RotationStep { step, recipients, .. }: &RotationStep,
+    args: &RotateArgs,
+) -> String {
+    if recipients.is_empty() || (!args.compromised && args.exclude.is_empty()) {
+        return String::new();
+    }
+    // The list is complete, because the name that matters may be any of them.
+    let all = |names: &[String]| output::list(names.iter().map(|name| escape(name)), usize::MAX);
+    let count = members_text(recipients.len());
+    let mut text = format!("sent the new key to {count}: {}\n", all(recipients));
+    if args.exclude.is_empty() {
+        text += "if one of these machines is lost or stolen, rotate again with --exclude NAME\n";
+    } else if step == "done" {
+        let _ = writeln!(text, "excluded and locked out: {}", all(&args.exclude));
+    }
+    text + "exclusion stops only an unattended machine; to evict a hostile one, use TLS and revoke \
+            its certificate\n"
 }
 
 /// Returns the key from the command line, or from stdin for `-`.

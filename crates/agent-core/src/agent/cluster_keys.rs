@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use super::Agent;
 use super::keys::{check, find, unencrypted};
-use crate::api::keys::{ClusterKeysView, MemberKeys, RotationStep};
+use crate::api::keys::{ClusterKeysView, MemberKeys, RotationRequest, RotationStep};
 use crate::api::{KeysRequest, MissingMember};
 use crate::error::{Code, Error};
 use crate::settings::keys::{self, TARGET, fingerprint};
@@ -79,7 +79,7 @@ pub async fn change(
 /// Starts a rotation, and returns its steps. It stops if the caller drops them.
 pub fn rotate(
     agent: &Agent,
-    is_compromised: bool,
+    RotationRequest { compromised, exclude }: RotationRequest,
 ) -> Result<mpsc::UnboundedReceiver<RotationStep>, Error> {
     if agent.cluster.list_keys().is_empty() {
         return Err(unencrypted().into());
@@ -87,18 +87,15 @@ pub fn rotate(
     let new = keys::random(32)?;
     let (sender, steps) = mpsc::unbounded_channel();
     let last = RotationStep { key: fingerprint(&new), ..RotationStep::default() };
-    spawn(run(
-        agent.cluster.clone(),
-        agent.messages.serf.rotate(new).despite_missing(is_compromised),
-        last,
-        sender,
-    ));
+    let rotation = agent.messages.serf.rotate(new).despite_missing(compromised).excluding(&exclude);
+    spawn(run(agent.cluster.clone(), rotation, exclude, last, sender));
     Ok(steps)
 }
 
 async fn run(
     cluster: Cluster,
     mut rotation: Rotation,
+    excluded: Vec<String>,
     mut last: RotationStep,
     steps: mpsc::UnboundedSender<RotationStep>,
 ) {
@@ -129,6 +126,11 @@ async fn run(
     let left = cluster.members().into_iter().filter(|member| member.state == State::Left);
     last.left = left.map(|member| member.name().to_owned()).collect();
     last.skipped = rotation.skipped().iter().map(ToString::to_string).collect();
+    // The result advises giving these members the new key.
+    for names in [&mut last.left, &mut last.skipped] {
+        names.retain(|name| !excluded.contains(name));
+    }
+    last.recipients = rotation.recipients().iter().map(ToString::to_string).collect();
     let missing = rotation.missing().iter();
     last.missing = missing
         .map(|(name, why)| MissingMember { name: name.to_string(), error: why.clone() })
@@ -136,10 +138,10 @@ async fn run(
     let missing = Vec::from_iter(last.missing.iter().map(|it| &it.name));
     if let Some(why) = &error {
         warn!(target: TARGET, why, ?missing, "the keys of the cluster were not replaced");
-    } else if missing.is_empty() {
+    } else if missing.is_empty() && excluded.is_empty() {
         info!(target: TARGET, key = last.key, skipped = last.skipped.len(), "replaced the keys of the cluster");
     } else {
-        warn!(target: TARGET, key = last.key, ?missing, "replaced the keys, and locked members out");
+        warn!(target: TARGET, key = last.key, ?missing, ?excluded, "replaced the keys, and locked members out");
     }
     let step = if error.is_some() { "stopped" } else { "done" }.to_owned();
     let _ = steps.send(RotationStep { step, error, ..last });

@@ -62,8 +62,8 @@ pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Respo
     )
 ))]
 pub(super) async fn rotate(State(agent): AgentState, body: Body) -> Result<Response, Error> {
-    let RotationRequest { compromised } = body.read("the body is not a rotation; send {}")?;
-    let mut steps = cluster_keys::rotate(&agent, compromised)?;
+    let request: RotationRequest = body.read("the body is not a rotation; send {}")?;
+    let mut steps = cluster_keys::rotate(&agent, request)?;
     let steps = stream::poll_fn(move |context| steps.poll_recv(context));
     let texts = steps.map(|step| events::text(&StreamEvent::Rotation(Box::new(step))));
     Ok(events::answer(events::with_keep_alive(&agent.followers, texts)))

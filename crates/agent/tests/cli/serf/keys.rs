@@ -63,6 +63,67 @@ fn a_rotation_completes_an_interrupted_one_and_stops_for_a_dead_member() {
 }
 
 #[test]
+fn an_excluded_member_that_runs_gets_neither_the_new_key_nor_later_writes() {
+    let rings = Rings::new();
+    let [a, b, c] = rings.start();
+    let has = |agent: &Agent, key| run(&["kv", "get", key, "--http", &agent.http]).status.success();
+    a.ask(&["kv", "put", "before", "1"]);
+    wait("c has the first write", || has(&c, "before"));
+    let warned = a.ask(&["keys", "rotate", "--compromised"]);
+    assert!(warned.contains("sent the new key to 3 members: a, b, c\n"), "{warned}");
+    assert!(warned.contains("rotate again with --exclude"), "{warned}");
+    let [_, _, old] = rings.saved();
+
+    let steps = a.ask(&["keys", "rotate", "--exclude", "c"]);
+    assert!(steps.contains("to 2 members: a, b\nexcluded and locked out: c\n"), "{steps}");
+    assert!(steps.contains("only an unattended machine") && steps.contains("TLS"), "{steps}");
+    a.ask(&["kv", "put", "after", "2"]);
+    c.ask(&["kv", "put", "forged", "3"]);
+    // c may still be listed as alive, and its sessions began under a key that it has.
+    let again = a.ask(&["keys", "rotate", "--compromised"]);
+    assert!(again.contains("to 2 members: a, b\n"), "{again}");
+    wait("b has the second write", || has(&b, "after"));
+    a.wait_for_state("c", "dead");
+    assert!(!has(&c, "after") && !has(&a, "forged") && !has(&b, "forged"));
+    let [new, of_b, of_c] = rings.saved();
+    assert!(new.len() == 1 && new != old && new == of_b && of_c == old);
+}
+
+#[test]
+fn an_excluded_member_does_not_stop_a_rotation_in_any_state() {
+    let rings = Rings::new();
+    let [a, mut b, c, mut d] = cluster([
+        &["--keyring-file", &rings.files[0]],
+        &["--keyring-file", &rings.files[1]],
+        &["--keyring-file", &rings.files[2]],
+        &["--encrypt", &rings.key],
+    ]);
+    b.kill();
+    a.wait_for_state("b", "dead");
+    d.ask(&["leave"]);
+    d.exit_code();
+    a.wait_for_state("d", "left");
+    c.pause();
+    let exclude = ["--exclude", "b", "--exclude", "c", "--exclude", "d"];
+    let steps = a.ask(&[&["keys", "rotate", "--json"], &exclude[..]].concat());
+    let result: serde_json::Value = serde_json::from_str(steps.lines().last().unwrap()).unwrap();
+    let lists = ["recipients", "missing", "left"].map(|field| result[field].to_string());
+    assert_eq!(lists, [r#"["a"]"#, "[]", "[]"]);
+}
+
+#[test]
+fn a_rotation_changes_nothing_if_it_cannot_exclude_a_name() {
+    let rings = Rings::new();
+    let [a, _b, _c] = rings.start();
+    for (name, why) in [("C", "C: no member has this name"), ("a", "a: it runs the rotation")] {
+        let output =
+            failed(&a, &["keys", "rotate", "--compromised", "--exclude", "b", "--exclude", name]);
+        assert!(output.starts_with(why) && output.contains("no key has changed"), "{output}");
+    }
+    assert_eq!(rings.saved(), [[&*rings.key]; 3]);
+}
+
+#[test]
 fn a_rotation_changes_nothing_if_a_member_could_not_save_the_key() {
     let rings = Rings::new();
     let [a, _b] = cluster([&["--keyring-file", &rings.files[0]], &["--encrypt", &rings.key]]);
