@@ -9,8 +9,8 @@ use std::time::{Duration, Instant, SystemTime};
 use mingle::transport::IdentityError;
 use mingle::transport::unstable::{self, Chain};
 use mingle::{DEFAULT_PORT, Host, HostPort};
-use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::advice::Advice;
@@ -333,6 +333,11 @@ pub fn trust(path: &Path) -> Result<TlsConfig, Failure> {
         .root_certs(RootCerts::from(roots))
         .unversioned_rustls_crypto_provider(Arc::new(unstable::provider()))
         .build())
+}
+
+/// Returns the TLS settings for commands, which also reject what a CRL in this file lists.
+pub fn trust_unrevoked(path: &Path) -> Result<Arc<ClientConfig>, Failure> {
+    unstable::client(path, &public(path)?).map(Arc::new).map_err(refusal)
 }
 
 impl Identity {

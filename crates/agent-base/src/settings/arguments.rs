@@ -29,7 +29,8 @@ pub struct AgentAddress {
     pub http_token_file: Option<PathBuf>,
     /// Trust only the CA certificates in this PEM file
     ///
-    /// Required for https addresses, because the system trust store is not used.
+    /// Required for https addresses, because the system trust store is not used. Certificate
+    /// revocation lists (CRLs) in the file apply too.
     #[arg(long, value_name = "FILE", env = "MINGLE_HTTP_CA", help_heading = heading::ASKED)]
     pub http_ca: Option<PathBuf>,
     /// Contact agents on other machines without TLS, in a trusted network

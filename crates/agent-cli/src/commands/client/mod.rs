@@ -4,6 +4,7 @@ mod follow;
 #[cfg(unix)]
 mod socket;
 mod streams;
+mod tls;
 
 use std::fmt::Write;
 use std::io::ErrorKind;
@@ -135,17 +136,17 @@ impl Client {
         let authorization = Arc::new(Mutex::new(authorization(token_file.as_deref())?));
         let config =
             Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
-        let trust = agent.http_ca.as_deref().map(access::trust).transpose()?;
-        let config = match trust {
-            Some(trust) => config.tls_config(trust).build(),
-            None if matches!(&target, Target::Url(url) if url.starts_with("https:")) => {
-                return Err(Failure::Invalid(format!(
-                    "no certificate is trusted for {target}; give --http-ca or MINGLE_HTTP_CA"
-                )));
-            }
-            None => config.build(),
-        };
+        let config = config.build();
+        let trust = agent.http_ca.as_deref().map(access::trust_unrevoked).transpose()?;
         let http = match &target {
+            Target::Url(url) if url.starts_with("https:") => {
+                let Some(trust) = trust else {
+                    return Err(Failure::Invalid(format!(
+                        "no certificate is trusted for {target}; give --http-ca or MINGLE_HTTP_CA"
+                    )));
+                };
+                tls::agent(config, trust)
+            }
             Target::Url(_) => config.into(),
             #[cfg(unix)]
             Target::Socket(path) => socket::agent(config, path),

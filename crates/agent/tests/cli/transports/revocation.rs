@@ -11,7 +11,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use crate::process::{Agent, cluster, run, run_refused, wait, write_secret};
+use crate::process::{Agent, cluster, run, run_fine, run_refused, wait, write_secret};
 
 struct Ca {
     folder: TempDir,
@@ -111,4 +111,19 @@ fn an_agent_does_not_start_with_an_indirect_list() {
     let (own, authority) = (ca.issue(1), ca.write("authority", &text));
     let start = [&["agent", "--bind", "127.0.0.1:0"], &tls(&own, &authority)[..]].concat();
     assert!(run_refused(&start, 2).contains("contains an indirect CRL"));
+}
+
+#[test]
+fn commands_reject_an_agent_whose_https_certificate_is_revoked() {
+    let ca = Ca::new();
+    let own = ca.issue(1);
+    let agent = Agent::start("a", &["--http-tls-cert", &own, "--http-tls-key", &own]);
+    let url = format!("https://{}", agent.http.trim_start_matches("https://"));
+    let file = ca.write("trusted", &ca.revoking(2));
+    let members = ["members", "--http", &url, "--http-ca", &file];
+    assert!(run_fine(&members).contains("alive"));
+    ca.write("trusted", &ca.revoking(1));
+    assert!(run_refused(&members, 3).contains("is revoked by a CRL"));
+    ca.write("trusted", &ca.revoking(1).replace(&ca.issuer.pem(), &Ca::new().issuer.pem()));
+    assert!(run_refused(&members, 2).contains("whose signature does not match"));
 }
