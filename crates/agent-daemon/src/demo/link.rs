@@ -1,45 +1,59 @@
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker, ready};
 
 use mingle::sync::lock;
 use mingle::transport::{NetTransport, Transport};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Pairs of addresses between which packets are dropped, in both directions.
+/// The two ends of a link, in ascending order.
+type Pair = [SocketAddr; 2];
+
+/// The links that drop all traffic in both directions, each with the tasks that wait for its repair.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Cuts(Arc<Mutex<BTreeSet<[SocketAddr; 2]>>>);
+pub(super) struct Cuts(Arc<Mutex<BTreeMap<Pair, Vec<Waker>>>>);
 
 impl Cuts {
     pub(super) fn cut(&self, one: SocketAddr, other: SocketAddr) {
-        self.change(|cuts| cuts.insert(pair(one, other)));
+        lock(&self.0).entry(pair(one, other)).or_default();
     }
 
     pub(super) fn heal(&self, one: SocketAddr, other: SocketAddr) {
-        self.change(|cuts| cuts.remove(&pair(one, other)));
+        let waiting = lock(&self.0).remove(&pair(one, other));
+        waiting.into_iter().flatten().for_each(Waker::wake);
     }
 
     fn are_cut(&self, one: SocketAddr, other: SocketAddr) -> bool {
-        self.change(|cuts| cuts.contains(&pair(one, other)))
+        lock(&self.0).contains_key(&pair(one, other))
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut BTreeSet<[SocketAddr; 2]>) -> T) -> T {
-        change(&mut lock(&self.0))
+    /// Ready unless the link is cut.
+    fn poll_intact(&self, link: Pair, context: &Context<'_>) -> Poll<()> {
+        let mut cuts = lock(&self.0);
+        let Some(waiting) = cuts.get_mut(&link) else { return Poll::Ready(()) };
+        if !waiting.iter().any(|waker| waker.will_wake(context.waker())) {
+            waiting.push(context.waker().clone());
+        }
+        Poll::Pending
     }
 }
 
-fn pair(one: SocketAddr, other: SocketAddr) -> [SocketAddr; 2] {
+fn pair(one: SocketAddr, other: SocketAddr) -> Pair {
     [one.min(other), one.max(other)]
 }
 
-/// UDP and TCP as for any agent, except that packets on a cut link are dropped.
+/// UDP and TCP as for any agent, except that a cut link drops packets and stalls connections.
 pub(super) struct Link {
     pub(super) net: NetTransport,
     pub(super) cuts: Cuts,
 }
 
 impl Transport for Link {
-    type Stream = <NetTransport as Transport>::Stream;
+    type Stream = Stream;
 
     fn local_addr(&self) -> SocketAddr {
         self.net.local_addr()
@@ -69,10 +83,60 @@ impl Transport for Link {
     }
 
     async fn accept(&self) -> io::Result<(Self::Stream, SocketAddr)> {
-        self.net.accept().await
+        let (inner, from) = self.net.accept().await?;
+        Ok((Stream { inner, link: None }, from))
     }
 
     async fn dial(&self, to: SocketAddr) -> io::Result<Self::Stream> {
-        self.net.dial(to).await
+        let link = pair(self.local_addr(), to);
+        poll_fn(|context| self.cuts.poll_intact(link, context)).await;
+        Ok(Stream { inner: self.net.dial(to).await?, link: Some((self.cuts.clone(), link)) })
+    }
+}
+
+type NetStream = <NetTransport as Transport>::Stream;
+
+/// A connection that stalls while its link is cut.
+pub(super) struct Stream {
+    inner: NetStream,
+    /// `None` if the stream was accepted. Only the dialer knows both gossip addresses, and stalling
+    /// one end is enough.
+    link: Option<(Cuts, Pair)>,
+}
+
+impl Stream {
+    fn poll_inner(&mut self, context: &Context<'_>) -> Poll<Pin<&mut NetStream>> {
+        if let Some((cuts, link)) = &self.link {
+            ready!(cuts.poll_intact(*link, context));
+        }
+        Poll::Ready(Pin::new(&mut self.inner))
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(self.poll_inner(context)).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_inner(context)).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_inner(context)).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_inner(context)).poll_shutdown(context)
     }
 }

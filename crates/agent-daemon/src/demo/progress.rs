@@ -115,6 +115,10 @@ impl Progress {
 
     /// Updates how each agent sees each member.
     pub(super) fn update_views(&self, agents: &Agents) {
+        // The cost grows with the square of the agents, and only the screen shows the result.
+        if self.format != Format::Screen {
+            return;
+        }
         let names: Vec<_> = agents.list.iter().map(|agent| agent.name.clone()).collect();
         let views = agents.list.iter().map(|agent| {
             let cluster = &agent.live.as_ref()?.cluster;

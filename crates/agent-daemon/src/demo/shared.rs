@@ -7,7 +7,7 @@ use mingle_council::{Error, Lock};
 
 use super::agents::{Agents, Live};
 use super::progress::Progress;
-use super::wait::{since, wait_until};
+use super::wait::{retry, since, wait_until};
 use crate::api::{EventAnswer, EventRequest};
 use crate::exit::Failure;
 
@@ -79,6 +79,21 @@ async fn send_event(sender: &Live, progress: &Progress) -> Result<(), Failure> {
     progress.detail(&format!(
         "{name} sent the event {EVENT}, which {reached} agents confirmed within {took}{skipped}"
     ))
+}
+
+/// Sends the event to one member until that member confirms it. An attempt can fail while the sender
+/// looks for a relay.
+pub(super) async fn deliver_event(sender: &Live, to: &str) -> Result<(), Failure> {
+    let start = Instant::now();
+    loop {
+        let (name, nodes) = (EVENT.to_owned(), vec![to.to_owned()]);
+        let sent = sender.agent.messages.send(EventRequest { name, nodes, ..Default::default() });
+        let answer = sent.await.map_err(|error| failed("send the event")(error.detail))?;
+        if answer.reached.iter().any(|name| name == to) {
+            return Ok(());
+        }
+        retry(start, &format!("{to} confirms the event")).await?;
+    }
 }
 
 /// Returns the number of agents, once each of them has the value.

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mingle::{Change, LinkKind, State};
+use mingle::monitoring::Connections;
+use mingle::{Change, State};
 use mingle_council::Lock;
 
 use super::agents::{Agents, Observation};
 use super::progress::Progress;
-use super::wait::{POLL_INTERVAL, between, since, wait_until};
+use super::wait::{POLL_INTERVAL, between, since, wait_for, wait_until};
 use super::{shared, web};
 use crate::exit::Failure;
 
@@ -75,29 +76,40 @@ async fn restart(agents: &mut Agents, progress: &Progress, index: usize) -> Resu
     progress.detail(&first_and_last(start, &seen, Change::Joined, &what))
 }
 
+/// Cuts the link between the first and the last agent, and then uses it. An idle link is only tested
+/// by its next probe, which can be minutes away in a large cluster.
 async fn cut_link(agents: &mut Agents, progress: &Progress) -> Result<(), Failure> {
-    let [one, other] = [0, 1].map(|index| agents.list[index].name.clone());
-    progress
-        .step(&format!("packets between {one} and {other} are dropped, but streams still pass"))?;
-    let addresses: Vec<_> = agents.live().map(|live| live.cluster.local_addr()).take(2).collect();
-    let [first, second] = addresses[..] else { return Ok(()) };
     discard_observations(agents);
+    let (sender, receiver) = (agents.get(0), agents.get(agents.list.len() - 1));
+    let (one, other) = (sender.name(), receiver.name());
+    progress.step(&format!("a firewall drops all traffic between {one} and {other}"))?;
+    let (first, second) = (sender.cluster.local_addr(), receiver.cluster.local_addr());
+    let broken = || {
+        let mut links = sender.cluster.broken_links();
+        links.extend(receiver.cluster.broken_links());
+        links.retain(|link| [one, other].contains(&&*link.member));
+        links
+    };
     let start = Instant::now();
     agents.cuts.cut(first, second);
-    let degraded = |agents: &Agents| {
-        let mut views = agents.live().flat_map(|live| {
-            [&one, &other].into_iter().filter_map(move |name| live.cluster.member(name))
-        });
-        views.find_map(|member| member.degraded())
-    };
-    wait_until(agents, progress, "the link is reported as degraded", |agents| {
-        degraded(agents).is_some()
+    shared::deliver_event(sender, other).await?;
+    progress.detail(&format!("{other} still confirmed the event after {}", since(start)))?;
+    let relay = wait_for(agents, progress, "the link is reported as relayed", |_| {
+        broken().into_iter().find_map(|link| match link.connections {
+            Connections::Relayed(relay) => Some(relay),
+            _ => None,
+        })
     })
     .await?;
-    let reachable = match degraded(agents).map(|link| link.kind) {
-        Some(LinkKind::HelpersOnly) => "reachable by indirect probes",
-        Some(LinkKind::StreamsOnly) | None => "reachable by stream",
-    };
+    progress.detail(&format!(
+        "after {}, the link was reported as broken, and {relay} relayed its traffic",
+        since(start)
+    ))?;
+
+    let start = Instant::now();
+    agents.cuts.heal(first, second);
+    wait_until(agents, progress, "the link is reported as restored", |_| broken().is_empty())
+        .await?;
     let after = since(start);
     let seen = std::iter::from_fn(|| agents.observations.try_recv().ok());
     let suspected = match seen.filter(|seen| seen.change == Change::Suspected).count() {
@@ -105,17 +117,7 @@ async fn cut_link(agents: &mut Agents, progress: &Progress) -> Result<(), Failur
         count => format!("suspicions in the meantime: {count}"),
     };
     progress.detail(&format!(
-        "after {after}, the link was reported as degraded ({reachable}); {suspected}"
-    ))?;
-    agents.cuts.heal(first, second);
-    let start = Instant::now();
-    wait_until(agents, progress, "the link is reported as restored", |agents| {
-        degraded(agents).is_none()
-    })
-    .await?;
-    progress.detail(&format!(
-        "{} after packets passed again, the link was reported as restored",
-        since(start)
+        "{after} after the firewall was fixed, the direct link was back in use; {suspected}"
     ))
 }
 

@@ -17,17 +17,33 @@ pub(super) async fn wait_until(
     what: &str,
     is_reached: impl Fn(&Agents) -> bool,
 ) -> Result<(), Failure> {
+    wait_for(agents, progress, what, |agents| is_reached(agents).then_some(())).await
+}
+
+/// Waits until `find` returns a value.
+pub(super) async fn wait_for<T>(
+    agents: &Agents,
+    progress: &Progress,
+    what: &str,
+    find: impl Fn(&Agents) -> Option<T>,
+) -> Result<T, Failure> {
     let start = Instant::now();
-    while !is_reached(agents) {
-        if start.elapsed() > TIMEOUT {
-            return Err(Failure::Failed(format!(
-                "timed out after {TIMEOUT:?} waiting until {what}"
-            )));
-        }
+    loop {
+        let found = find(agents);
         progress.update_views(agents);
-        tokio::time::sleep(POLL_INTERVAL).await;
+        if let Some(found) = found {
+            return Ok(found);
+        }
+        retry(start, what).await?;
     }
-    progress.update_views(agents);
+}
+
+/// Pauses before another attempt, or fails if the attempts since `start` have taken too long.
+pub(super) async fn retry(start: Instant, what: &str) -> Result<(), Failure> {
+    if start.elapsed() > TIMEOUT {
+        return Err(Failure::Failed(format!("timed out after {TIMEOUT:?} waiting until {what}")));
+    }
+    tokio::time::sleep(POLL_INTERVAL).await;
     Ok(())
 }
 
