@@ -12,6 +12,7 @@ mod web;
 use std::io::{self, IsTerminal};
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures_util::future::OptionFuture;
 
@@ -39,7 +40,9 @@ async fn run_demo(args: &DemoArgs) -> Result<(), Failure> {
         (false, true) => Format::Screen,
         (false, false) => Format::Lines,
     };
-    let progress = Arc::new(Progress::new(format));
+    // A script can inherit a terminal for its output, but rarely leaves the keyboard attached too.
+    let is_paced = format == Format::Screen && io::stdin().is_terminal();
+    let progress = Arc::new(Progress::new(format, is_paced));
     let mut signals = Signals::listen()?;
     // A handler would undo `nohup`, which also takes the output away from the terminal.
     let mut hangups = io::stdout().is_terminal().then(Hangups::listen).transpose()?;
@@ -70,14 +73,15 @@ async fn run_steps(
     progress: &Progress,
 ) -> Result<(), Failure> {
     steps::start(agents, progress).await?;
+    let formed = Instant::now();
     if args.open {
         open(agents, progress)?;
     }
     let _servers = web::crash(agents, progress).await?;
-    let _lock = steps::run(agents, progress).await?;
+    let _lock = steps::run(agents, progress, formed).await?;
     steps::summarize(agents, progress).await?;
     if args.keep {
-        steps::list_commands(agents, progress)?;
+        steps::list_commands(agents, progress).await?;
         std::future::pending::<()>().await;
     }
     Ok(())

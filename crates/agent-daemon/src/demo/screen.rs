@@ -8,7 +8,7 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Block, Cell, Paragraph, Row, Table, Wrap};
+use ratatui::widgets::{Block, Cell, Paragraph, Row, Table};
 use ratatui::{DefaultTerminal, Frame};
 
 use super::progress::{Contents, Kind, Message, Progress};
@@ -49,19 +49,24 @@ fn draw_until_done(mut terminal: DefaultTerminal, progress: &Progress, done: &At
     while !done.load(Ordering::Relaxed) {
         let contents = progress.contents().clone();
         let elapsed = progress.elapsed();
-        if terminal.draw(|frame| draw(frame, &contents, elapsed)).is_err() || wants_to_quit() {
+        if terminal.draw(|frame| draw(frame, &contents, elapsed)).is_err()
+            || wants_to_quit(progress)
+        {
             progress.quit().notify_one();
             return;
         }
     }
 }
 
-/// Waits until the next frame is due. Returns `true` if the user quits.
-fn wants_to_quit() -> bool {
+/// Waits until the next frame is due, and handles a key. Returns `true` if the user quits.
+fn wants_to_quit(progress: &Progress) -> bool {
     match event::poll(FRAME_TIME) {
         Ok(false) => false,
         Ok(true) => match event::read() {
             Ok(Event::Key(key)) => {
+                if matches!(key.code, KeyCode::Char(' ') | KeyCode::Enter) {
+                    progress.skip();
+                }
                 let is_interrupt =
                     key.code == KeyCode::Char('c') && key.modifiers == KeyModifiers::CONTROL;
                 is_interrupt || matches!(key.code, KeyCode::Char('q') | KeyCode::Esc)
@@ -128,29 +133,56 @@ fn letter(symbol: &Span<'_>) -> Span<'static> {
 
 /// Returns the latest lines that fit.
 fn events(contents: &Contents, room: usize, width: usize) -> Paragraph<'_> {
-    let rows = |line: &Message| (line.text.len() + 12).div_ceil(width.saturating_sub(2).max(20));
-    let mut used = 0;
-    let fits = |line: &&Message| {
-        used += rows(line);
-        used <= room
-    };
-    let mut last: Vec<_> = contents.lines.iter().rev().take_while(fits).collect();
-    last.reverse();
-    let lines: Vec<_> = last.into_iter().map(line).collect();
-    Paragraph::new(lines).wrap(Wrap { trim: false }).block(Block::bordered().title(" events "))
+    let width = width.saturating_sub(MARGIN + 2).max(20);
+    let mut rows: Vec<_> = contents.lines.iter().flat_map(|line| rows(line, width)).collect();
+    rows.drain(..rows.len().saturating_sub(room));
+    Paragraph::new(rows).block(Block::bordered().title(" events "))
 }
 
-fn line(line: &Message) -> Line<'_> {
-    match line.kind {
-        Kind::Step => {
-            let at = format!("{:7.2} s  ", line.at.as_secs_f64());
-            let text = Span::styled(line.text.as_str(), Style::new().add_modifier(Modifier::BOLD));
-            Line::from(vec![Span::styled(at, Color::DarkGray), text])
-        }
-        Kind::Detail => Line::from(vec![Span::raw("           "), Span::raw(line.text.as_str())]),
+/// The columns before the text of a line.
+const MARGIN: usize = 11;
+
+fn rows(line: &Message, width: usize) -> impl Iterator<Item = Line<'_>> {
+    let style = match line.kind {
+        Kind::Step => Style::new().add_modifier(Modifier::BOLD),
+        Kind::Command(_) => Style::new().fg(Color::Cyan),
+        Kind::Detail => Style::new(),
+    };
+    wrap(&line.text, width).into_iter().enumerate().map(move |(row, text)| {
+        let margin = match (row, &line.kind) {
+            (0, Kind::Step) => format!("{:7.2} s  ", line.at.as_secs_f64()),
+            (0, Kind::Detail) => format!("{:>MARGIN$}", "- "),
+            _ => " ".repeat(MARGIN),
+        };
+        Line::from(vec![Span::styled(margin, Color::DarkGray), Span::styled(text, style)])
+    })
+}
+
+/// Breaks a text between words. A paragraph could do that too, but would not indent the further rows,
+/// or tell how many there are.
+fn wrap(mut text: &str, width: usize) -> Vec<&str> {
+    let mut rows = Vec::new();
+    while let Some((limit, _)) = text.char_indices().nth(width) {
+        let end = text[..limit].rfind(' ').filter(|&end| end > 0).unwrap_or(limit);
+        rows.push(&text[..end]);
+        text = text[end..].trim_start();
     }
+    rows.push(text);
+    rows
 }
 
 fn help() -> Line<'static> {
-    Line::from(Span::styled(" press q to quit", Color::DarkGray))
+    Line::from(Span::styled(" press space to skip a pause, or q to quit", Color::DarkGray))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lines_break_between_words_if_they_can() {
+        assert_eq!(wrap("one two", 7), ["one two"]);
+        assert_eq!(wrap("one two three", 9), ["one two", "three"]);
+        assert_eq!(wrap("127.0.0.1:7946 µs", 9), ["127.0.0.1", ":7946 µs"]);
+    }
 }

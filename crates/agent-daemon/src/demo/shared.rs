@@ -14,7 +14,8 @@ use crate::exit::Failure;
 const KEY: &str = "web/colour";
 const VALUE: &str = "blue";
 const LOCK: &str = "backup";
-const EVENT: &str = "deploy";
+const JOB: &str = "./backup.sh";
+pub(super) const EVENT: &str = "deploy";
 
 /// The agents that vote besides the one that is killed. The first holds the lock.
 const VOTERS: [usize; 2] = [0, 1];
@@ -27,9 +28,10 @@ pub(super) async fn before_crash(
     victim: usize,
 ) -> Result<Lock, Failure> {
     let (writer, holder) = (agents.get(victim), agents.get(VOTERS[0]));
-    progress.step("the agents share an event, a value and a lock")?;
+    progress.step("the agents share an event, a value and a lock").await?;
     send_event(writer, progress).await?;
 
+    progress.command(writer.name(), &format!("mingle kv put {KEY} {VALUE}")).await?;
     let start = Instant::now();
     writer.store.put(KEY, VALUE).await.map_err(failed("write the value"))?;
     let readers = wait_for_value(agents, progress).await?;
@@ -38,8 +40,10 @@ pub(super) async fn before_crash(
         .detail(&format!("{name} wrote {KEY} = {VALUE}, which all {readers} had after {after}"))?;
 
     let voters = [VOTERS[0], VOTERS[1], victim].map(|index| agents.get(index).name());
+    progress.command(writer.name(), &format!("mingle council init {}", voters.join(" "))).await?;
     writer.agent.council.create(voters).await.map_err(failed("bootstrap the council"))?;
     wait_for_leader(agents, progress).await?;
+    progress.command(holder.name(), &format!("mingle lock {LOCK} -- {JOB}")).await?;
     let lock = holder.agent.council.lock(LOCK).await.map_err(failed("get the lock"))?;
     let (voters, name) = (voters.join(", "), holder.name());
     progress.detail(&format!("the voters {voters} granted the lock {LOCK} to {name}"))?;
@@ -53,13 +57,15 @@ pub(super) async fn after_crash(
     lock: &Lock,
 ) -> Result<(), Failure> {
     let [holder, rival] = VOTERS.map(|index| agents.get(index));
-    progress.step("the others carry on without it")?;
+    progress.step("the others carry on without it").await?;
     send_event(holder, progress).await?;
+    progress.command(rival.name(), &format!("mingle kv get {KEY}")).await?;
     let readers = wait_for_value(agents, progress).await?;
     progress.detail(&format!("all {readers} still read {KEY} = {VALUE}"))?;
 
     wait_for_leader(agents, progress).await?;
     let (holder, name) = (holder.name(), rival.name());
+    progress.command(name, &format!("mingle lock {LOCK} --no-wait -- {JOB}")).await?;
     match rival.agent.council.lock(LOCK).no_wait().await {
         Err(Error::Busy(_)) if lock.is_held() => progress.detail(&format!(
             "{holder} still holds the lock {LOCK}, and the remaining voters denied it to {name}"
@@ -70,6 +76,7 @@ pub(super) async fn after_crash(
 }
 
 async fn send_event(sender: &Live, progress: &Progress) -> Result<(), Failure> {
+    progress.command(sender.name(), &format!("mingle event {EVENT}")).await?;
     let request = EventRequest { name: EVENT.to_owned(), ..EventRequest::default() };
     let (start, sent) = (Instant::now(), sender.agent.messages.send(request));
     let EventAnswer { reached, skipped, .. } =

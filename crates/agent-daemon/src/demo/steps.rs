@@ -14,10 +14,20 @@ use super::wait::{POLL_INTERVAL, between, since, wait_for, wait_until};
 use super::{shared, web};
 use crate::exit::Failure;
 
+/// The command for an agent like those of the demo, on a machine of its own.
+const AGENT: &str = "mingle agent --bind 0.0.0.0 --state data --dns 8600";
+
+fn joining_agent(agents: &Agents) -> String {
+    format!("{AGENT} --join {}", agents.list[0].name)
+}
+
 /// Starts all agents, and waits until they see each other.
 pub(super) async fn start(agents: &mut Agents, progress: &Progress) -> Result<(), Failure> {
     let count = agents.list.len();
-    progress.step(&format!("{count} agents start on loopback, each on its own port"))?;
+    progress.step(&format!("{count} agents start on loopback, each on its own port")).await?;
+    progress.detail("each prompt shows what you would type on that agent's machine")?;
+    progress.command(&agents.list[0].name, AGENT).await?;
+    progress.command(&agents.list[1].name, &joining_agent(agents)).await?;
     let start = Instant::now();
     for index in 0..count {
         agents.start(index).await?;
@@ -31,12 +41,16 @@ pub(super) async fn start(agents: &mut Agents, progress: &Progress) -> Result<()
 }
 
 /// Kills and restarts an agent, cuts and restores a link, and lets another agent leave. Returns the
-/// lock that has outlived all that.
-pub(super) async fn run(agents: &mut Agents, progress: &Progress) -> Result<Lock, Failure> {
+/// lock that has outlived all that. `formed` is the time at which all agents saw each other.
+pub(super) async fn run(
+    agents: &mut Agents,
+    progress: &Progress,
+    formed: Instant,
+) -> Result<Lock, Failure> {
     let count = agents.list.len();
     let lock = shared::before_crash(agents, progress, count - 2).await?;
     // In a cluster that has run for a moment, each agent has tried the ports that it watches.
-    tokio::time::sleep(WARM_UP).await;
+    tokio::time::sleep(WARM_UP.saturating_sub(formed.elapsed())).await;
     kill(agents, progress, count - 2).await?;
     shared::after_crash(agents, progress, &lock).await?;
     restart(agents, progress, count - 2).await?;
@@ -49,11 +63,13 @@ const WARM_UP: Duration = Duration::from_secs(3);
 
 async fn kill(agents: &mut Agents, progress: &Progress, index: usize) -> Result<(), Failure> {
     let name = agents.list[index].name.clone();
-    progress.step(&format!("{name} is killed: its sockets close without a graceful leave"))?;
+    progress.step(&format!("{name} is killed: its sockets close without a graceful leave")).await?;
+    progress.pause().await;
     discard_observations(agents);
     let start = Instant::now();
     agents.kill(index).await;
     let seen = observe(agents, progress, &name, State::Dead).await?;
+    progress.command(&agents.list[0].name, &format!("mingle why {name}")).await?;
     for (change, state) in [(Change::Suspected, State::Suspect), (Change::Failed, State::Dead)] {
         if let Some(Observation { by, at, reason, .. }) =
             seen.iter().find(|seen| seen.change == change)
@@ -67,7 +83,8 @@ async fn kill(agents: &mut Agents, progress: &Progress, index: usize) -> Result<
 
 async fn restart(agents: &mut Agents, progress: &Progress, index: usize) -> Result<(), Failure> {
     let name = agents.list[index].name.clone();
-    progress.step(&format!("{name} restarts under the same name, on another port"))?;
+    progress.step(&format!("{name} restarts under the same name, on another port")).await?;
+    progress.command(&name, &joining_agent(agents)).await?;
     discard_observations(agents);
     let start = Instant::now();
     let address = agents.start(index).await?;
@@ -79,10 +96,10 @@ async fn restart(agents: &mut Agents, progress: &Progress, index: usize) -> Resu
 /// Cuts the link between the first and the last agent, and then uses it. An idle link is only tested
 /// by its next probe, which can be minutes away in a large cluster.
 async fn cut_link(agents: &mut Agents, progress: &Progress) -> Result<(), Failure> {
-    discard_observations(agents);
     let (sender, receiver) = (agents.get(0), agents.get(agents.list.len() - 1));
     let (one, other) = (sender.name(), receiver.name());
-    progress.step(&format!("a firewall drops all traffic between {one} and {other}"))?;
+    progress.step(&format!("a firewall drops all traffic between {one} and {other}")).await?;
+    progress.command(one, &format!("mingle event {} --node {other}", shared::EVENT)).await?;
     let (first, second) = (sender.cluster.local_addr(), receiver.cluster.local_addr());
     let broken = || {
         let mut links = sender.cluster.broken_links();
@@ -90,10 +107,10 @@ async fn cut_link(agents: &mut Agents, progress: &Progress) -> Result<(), Failur
         links.retain(|link| [one, other].contains(&&*link.member));
         links
     };
-    let start = Instant::now();
+    let cut_at = Instant::now();
     agents.cuts.cut(first, second);
     shared::deliver_event(sender, other).await?;
-    progress.detail(&format!("{other} still confirmed the event after {}", since(start)))?;
+    progress.detail(&format!("{other} still confirmed the event after {}", since(cut_at)))?;
     let relay = wait_for(agents, progress, "the link is reported as relayed", |_| {
         broken().into_iter().find_map(|link| match link.connections {
             Connections::Relayed(relay) => Some(relay),
@@ -101,9 +118,10 @@ async fn cut_link(agents: &mut Agents, progress: &Progress) -> Result<(), Failur
         })
     })
     .await?;
+    let after = since(cut_at);
+    progress.command(one, "mingle info").await?;
     progress.detail(&format!(
-        "after {}, the link was reported as broken, and {relay} relayed its traffic",
-        since(start)
+        "after {after}, the link was reported as broken, and {relay} relayed its traffic"
     ))?;
 
     let start = Instant::now();
@@ -112,7 +130,8 @@ async fn cut_link(agents: &mut Agents, progress: &Progress) -> Result<(), Failur
         .await?;
     let after = since(start);
     let seen = std::iter::from_fn(|| agents.observations.try_recv().ok());
-    let suspected = match seen.filter(|seen| seen.change == Change::Suspected).count() {
+    let suspicions = seen.filter(|seen| seen.at >= cut_at && seen.change == Change::Suspected);
+    let suspected = match suspicions.count() {
         0 => "no agent was suspected".to_owned(),
         count => format!("suspicions in the meantime: {count}"),
     };
@@ -123,7 +142,8 @@ async fn cut_link(agents: &mut Agents, progress: &Progress) -> Result<(), Failur
 
 async fn leave(agents: &mut Agents, progress: &Progress, index: usize) -> Result<(), Failure> {
     let name = agents.list[index].name.clone();
-    progress.step(&format!("{name} leaves the cluster"))?;
+    progress.step(&format!("{name} leaves the cluster")).await?;
+    progress.command(&name, "mingle leave").await?;
     discard_observations(agents);
     let Some(live) = &agents.list[index].live else { return Ok(()) };
     let start = Instant::now();
@@ -143,7 +163,7 @@ async fn leave(agents: &mut Agents, progress: &Progress, index: usize) -> Result
 
 /// Reports the traffic and the CPU time of the demo, and how many agents detected the failure.
 pub(super) async fn summarize(agents: &Agents, progress: &Progress) -> Result<(), Failure> {
-    progress.step("summary")?;
+    progress.step("summary").await?;
     let stats = agents.stats().await;
     let sum = |name| stats.iter().filter_map(|stats| stats.get(name)).sum::<u64>();
     let elapsed = progress.elapsed().as_secs_f64();
@@ -169,8 +189,10 @@ pub(super) async fn summarize(agents: &Agents, progress: &Progress) -> Result<()
 }
 
 /// Shows how to query the agents, which keep running.
-pub(super) fn list_commands(agents: &Agents, progress: &Progress) -> Result<(), Failure> {
-    progress.step("the agents keep running until Ctrl-C; to query them, use these commands")?;
+pub(super) async fn list_commands(agents: &Agents, progress: &Progress) -> Result<(), Failure> {
+    progress
+        .step("the agents keep running until Ctrl-C; to query them, use these commands")
+        .await?;
     for live in agents.live() {
         let (name, http) = (live.cluster.name(), &live.http);
         progress

@@ -25,17 +25,21 @@ const INTERVAL: &str = "250ms";
 
 /// Lets the first three agents offer a web server each, and ends the last server. Returns the others.
 pub(super) async fn crash(agents: &Agents, progress: &Progress) -> Result<JoinSet<()>, Failure> {
-    progress.step("three agents register a web server each, and one of the servers crashes")?;
+    progress
+        .step("three agents register a web server each, and one of the servers crashes")
+        .await?;
     let (mut servers, mut doomed) = (JoinSet::new(), JoinSet::new());
     let mut ports = BTreeSet::new();
     for index in 0..2 {
-        ports.insert(offer(agents.get(index), &mut servers).await?);
+        ports.insert(offer(agents.get(index), progress, &mut servers).await?);
     }
     let (owner, left) = (agents.get(2), ports.clone());
-    ports.insert(offer(owner, &mut doomed).await?);
+    ports.insert(offer(owner, progress, &mut doomed).await?);
+    progress.command(agents.get(0).name(), &format!("dig @127.0.0.1 -p 8600 {NAME} SRV")).await?;
     wait_for_ports(agents, progress, &ports).await?;
     progress.detail(&format!("DNS on all agents gave {NAME} the ports {ports:?}"))?;
 
+    progress.pause().await;
     let start = Instant::now();
     doomed.shutdown().await;
     wait_for_ports(agents, progress, &left).await?;
@@ -47,10 +51,16 @@ pub(super) async fn crash(agents: &Agents, progress: &Progress) -> Result<JoinSe
 }
 
 /// Starts a web server, and lets the agent offer it. Returns its port.
-async fn offer(live: &Live, servers: &mut JoinSet<()>) -> Result<u16, Failure> {
+async fn offer(
+    live: &Live,
+    progress: &Progress,
+    servers: &mut JoinSet<()>,
+) -> Result<u16, Failure> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(failed("listen"))?;
     let port = listener.local_addr().map_err(failed("listen"))?.port();
     servers.spawn(serve(listener));
+    let command = format!("mingle services add web:{port},http=/,interval={INTERVAL}");
+    progress.command(live.name(), &command).await?;
     let (http, interval) = (Some("/".to_owned()), Some(INTERVAL.to_owned()));
     let checks = Some(vec![CheckDefinition { http, interval, ..CheckDefinition::default() }]);
     let service = ServiceDefinition { name: "web".to_owned(), port, checks, ..Default::default() };
