@@ -94,8 +94,9 @@ pub enum Command {
     ///
     /// The agents run in this process, on free loopback ports. The demo shows a crashed web server
     /// being removed from DNS, and events, the key-value store and a lock surviving an agent crash.
-    /// On a terminal, it displays each agent's view of the cluster; otherwise it prints one line
-    /// per event. The demo takes about 20 seconds, and ends with its resource usage.
+    /// Each step shows the commands that you would type. On a terminal, the demo displays each
+    /// agent's view of the cluster, and takes about a minute; press space to skip a pause.
+    /// Otherwise, it prints one line per event, and takes about 10 seconds.
     Demo(DemoArgs),
     /// List the cluster members
     ///

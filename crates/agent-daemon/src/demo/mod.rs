@@ -82,6 +82,9 @@ async fn run_steps(
     steps::summarize(agents, progress).await?;
     if args.keep {
         steps::list_commands(agents, progress).await?;
+    }
+    steps::suggest_next(progress).await?;
+    if args.keep {
         std::future::pending::<()>().await;
     }
     Ok(())

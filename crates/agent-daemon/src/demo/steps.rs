@@ -202,6 +202,15 @@ pub(super) async fn list_commands(agents: &Agents, progress: &Progress) -> Resul
     progress.detail(&format!("DNS: dig @{} -p {} {} SRV", dns.ip(), dns.port(), web::NAME))
 }
 
+/// Shows how to set up a real cluster.
+pub(super) async fn suggest_next(progress: &Progress) -> Result<(), Failure> {
+    progress.step("next: set up a secured cluster on your own machines").await?;
+    progress.command("first", "mingle init").await?;
+    progress.detail("sets up the first machine, and prints an invitation")?;
+    progress.command("other", "mingle init INVITATION").await?;
+    progress.detail("sets up each further machine; see docs/start/quick-start.md")
+}
+
 #[cfg(unix)]
 fn cpu_time() -> Option<Duration> {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);

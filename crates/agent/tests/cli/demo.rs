@@ -47,6 +47,8 @@ fn demo_prints_every_step_in_order_with_real_commands() {
         "saw it as left after",
         "bytes per second each",
         "; 0 false accusations",
+        "$ mingle init",
+        "$ mingle init INVITATION",
     ] {
         assert!(
             said.any(|text| text.contains(expected)),
