@@ -385,6 +385,17 @@ pub enum KeysRequest {
     Remove(String),
 }
 
+impl KeysRequest {
+    /// Describes the request without its key.
+    pub const fn verb(&self) -> &'static str {
+        match self {
+            Self::Install(_) => "install",
+            Self::Use(_) => "use",
+            Self::Remove(_) => "remove",
+        }
+    }
+}
+
 /// Omits the key, so that it never appears in a log.
 impl std::fmt::Debug for KeysRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -156,6 +156,12 @@ impl Record {
         }
     }
 
+    /// Notes a failure that the response reports with a successful status.
+    pub fn fail(&self, code: Code) {
+        self.defer();
+        self.respond(Some(code));
+    }
+
     pub fn finish<T>(&self, result: &Result<T, Error>) {
         lock(&self.facts).result = Some(result.as_ref().map(drop).map_err(|error| error.code));
     }

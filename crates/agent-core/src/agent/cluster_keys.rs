@@ -1,5 +1,7 @@
 //! Lists, changes and rotates the keys of all members.
 
+use std::sync::Arc;
+
 use mingle::join::Census;
 use mingle::serf::{KeyReports, KeyRequest, Rotation, Serf};
 use mingle::{Cluster, Key, State};
@@ -7,6 +9,7 @@ use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use super::Agent;
+use super::audit::Record;
 use super::keys::{check, find, unencrypted};
 use crate::api::keys::{ClusterKeysView, MemberKeys, RotationRequest, RotationStep};
 use crate::api::{KeysRequest, MissingMember};
@@ -80,6 +83,7 @@ pub async fn change(
 pub fn rotate(
     agent: &Agent,
     RotationRequest { compromised, exclude }: RotationRequest,
+    record: Arc<Record>,
 ) -> Result<mpsc::UnboundedReceiver<RotationStep>, Error> {
     if agent.cluster.list_keys().is_empty() {
         return Err(unencrypted().into());
@@ -88,7 +92,10 @@ pub fn rotate(
     let (sender, steps) = mpsc::unbounded_channel();
     let last = RotationStep { key: fingerprint(&new), ..RotationStep::default() };
     let rotation = agent.messages.serf.rotate(new).despite_missing(compromised).excluding(&exclude);
-    spawn(run(agent.cluster.clone(), rotation, exclude, last, sender));
+    record.set_resource(format_args!("key {}, excluded {exclude:?}", last.key));
+    record.defer();
+    let running = run(agent.cluster.clone(), rotation, exclude, last, sender);
+    spawn(async move { record.finish(&running.await) });
     Ok(steps)
 }
 
@@ -98,7 +105,7 @@ async fn run(
     excluded: Vec<String>,
     mut last: RotationStep,
     steps: mpsc::UnboundedSender<RotationStep>,
-) {
+) -> Result<(), Error> {
     let error = loop {
         let next = tokio::select! {
             biased;
@@ -144,5 +151,6 @@ async fn run(
         warn!(target: TARGET, key = last.key, ?missing, ?excluded, "replaced the keys, and locked members out");
     }
     let step = if error.is_some() { "stopped" } else { "done" }.to_owned();
-    let _ = steps.send(RotationStep { step, error, ..last });
+    let _ = steps.send(RotationStep { step, error: error.clone(), ..last });
+    error.map_or(Ok(()), |why| Err(Error::new(Code::Conflict, why)))
 }

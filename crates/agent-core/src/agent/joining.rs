@@ -28,9 +28,7 @@ pub async fn join_for(
     record.set_resource(secrets::hide(&addresses.join(",")));
     let answer = join(cluster, addresses).await?;
     if !answer.joined {
-        // The response has the status 200, and a reason for each address.
-        record.defer();
-        record.respond(Some(Code::NotJoined));
+        record.fail(Code::NotJoined);
     }
     Ok(answer)
 }

@@ -1,12 +1,13 @@
 //! The keys of all members.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 
 use super::body::Body;
 use super::events;
-use super::parameters::AgentState;
+use super::parameters::{AgentState, Calling};
 use super::response::json;
 use crate::agent::cluster_keys;
 use crate::api::StreamEvent;
@@ -15,7 +16,7 @@ use crate::api::keys::ClusterKeysView;
 use crate::api::keys::{ClusterKeysRequest, RotationRequest};
 #[cfg(test)]
 use crate::api::problem_docs::Problems;
-use crate::error::Error;
+use crate::error::{Code, Error};
 
 /// Lists the key fingerprints of all members, including Serf agents.
 ///
@@ -39,10 +40,19 @@ pub(super) async fn list(State(agent): AgentState) -> Result<Response, Error> {
     request_body = ClusterKeysRequest,
     responses((status = 200, description = "The keys after the change", body = ClusterKeysView), Problems)
 ))]
-pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn change(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let ClusterKeysRequest { change, force } =
         body.read("the body is not a key change; send {\"change\": {\"install\": KEY}}")?;
-    Ok(json(&cluster_keys::change(&agent, &change, force).await?))
+    caller.record.set_resource(change.verb());
+    let view = cluster_keys::change(&agent, &change, force).await?;
+    if view.members.iter().any(|member| member.error.is_some()) {
+        caller.record.fail(Code::Unconfirmed);
+    }
+    Ok(json(&view))
 }
 
 /// Rotates the gossip key on all members, and streams the steps as server-sent events.
@@ -61,9 +71,13 @@ pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Respo
         Problems
     )
 ))]
-pub(super) async fn rotate(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn rotate(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let request: RotationRequest = body.read("the body is not a rotation; send {}")?;
-    let mut steps = cluster_keys::rotate(&agent, request)?;
+    let mut steps = cluster_keys::rotate(&agent, request, caller.record)?;
     let steps = stream::poll_fn(move |context| steps.poll_recv(context));
     let texts = steps.map(|step| events::text(&StreamEvent::Rotation(Box::new(step))));
     Ok(events::answer(events::with_keep_alive(&agent.followers, texts)))

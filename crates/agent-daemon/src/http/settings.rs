@@ -1,10 +1,11 @@
 //! Changes of keys and settings while the agent runs.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 
 use super::body::Body;
-use super::parameters::AgentState;
+use super::parameters::{AgentState, Calling};
 use super::response::json;
 use crate::agent::{keys, reload};
 use crate::api::KeysRequest;
@@ -35,11 +36,16 @@ pub(super) async fn keys(State(agent): AgentState) -> Response {
     request_body = KeysRequest,
     responses((status = 200, description = "The keys after the change", body = KeysView), Problems)
 ))]
-pub(super) async fn change_keys(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+pub(super) async fn change_keys(
+    State(agent): AgentState,
+    Extension(caller): Calling,
+    body: Body,
+) -> Result<Response, Error> {
     let request: KeysRequest = body.read(
         "the body is not a key change; send {\"install\": KEY}, {\"use\": KEY} or {\"remove\": \
          KEY}",
     )?;
+    caller.record.set_resource(request.verb());
     Ok(json(&keys::change(&agent, request).await?))
 }
 
