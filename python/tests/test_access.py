@@ -1,3 +1,4 @@
+import os
 import pickle
 import subprocess
 
@@ -7,7 +8,7 @@ from conftest import freeze
 
 from mingle_client import Client, Refused, Unavailable, Unreachable, errors
 from mingle_client._endpoint import Endpoint
-from mingle_client.testing import Agent
+from mingle_client.testing import Agent, program
 
 READ, WRITE = "r" * 16, "#" + "w" * 16
 
@@ -54,6 +55,27 @@ def test_tokens_on_a_unix_socket(tmp_path_factory, connect, monkeypatch):
         for call in (lambda: client.kv.put("a", b"2"), lambda: next(client.listen())):
             with pytest.raises(errors.MissingScope, match="write"):
                 call()
+
+
+def test_the_agent_of_init_is_found_and_its_token_goes_only_to_its_socket(tmp_path_factory, connect, monkeypatch):
+    home = tmp_path_factory.mktemp("h")
+    for name in [name for name in os.environ if name.startswith(("MINGLE_HTTP", "XDG_"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HOME", str(home))
+    subprocess.run([program(), "init", "--user", "--bind=127.0.0.1:0", "--http=127.0.0.1:0"], check=True)
+    with (home / ".local/state/mingle/tokens").open("a") as tokens:
+        tokens.write(f"write {WRITE} name=shop kv=default/shop/\n")
+    with Agent(home, f"--config={home}/.config/mingle/mingle.toml") as agent:
+        connect().kv.put("a", b"1")
+        assert connect(f"unix:{home}/.local/state/mingle/http.sock").kv.get("a") == b"1"
+        with pytest.raises(errors.Unauthorized):
+            connect(agent.address).kv.get("a")
+        own = secret(home / "own", f"write {WRITE} kv=default/shop/")
+        with pytest.raises(errors.MissingScope, match="token shop"):
+            connect(agent.address, token_file=own).kv.get("a")
+    assert Endpoint(None, own, None, None).socket is None
+    (home / ".config/mingle/client.json").chmod(0o666)
+    assert Endpoint(None, None, None, None).headers == {}
 
 
 @pytest.mark.parametrize(("text", "mode"), [(READ, 0o644), ("", 0o600), (f"{READ}\n{WRITE}", 0o600), (f"all {READ}", 0o600)])

@@ -1,4 +1,4 @@
-"""Replaces the token of a running client, with the steps in docs/operating/http-access.md."""
+"""Replaces the token of a running client, with the steps in docs/operating/tokens.md."""
 
 import asyncio
 import subprocess

@@ -1,9 +1,11 @@
 """Finds the agent and its token, as the command `mingle` does."""
 
 import ipaddress
+import json
 import os
 import ssl
 import stat
+import sys
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -11,21 +13,26 @@ from .errors import Misconfigured
 
 FilePath = str | os.PathLike[str]
 _PORT = 7374
-_SCOPES = ("read", "write", "admin")
+_SCOPES = ("metrics", "read", "write", "admin")
 
 
 class Endpoint:
     """The place of an agent, and the secrets for it."""
 
     def __init__(self, address: str | None, token_file: FilePath | None, ca: FilePath | None, insecure: bool | None) -> None:
-        address = (address or os.environ.get("MINGLE_HTTP") or f"127.0.0.1:{_PORT}").strip()
+        address = (address or os.environ.get("MINGLE_HTTP") or "").strip()
+        token_file = token_file or os.environ.get("MINGLE_HTTP_TOKEN_FILE")
+        is_open = not token_file and (not address or address.startswith("unix:"))
+        # Any local user could listen on a port while the agent is down, so a found token goes only to its socket.
+        if is_open and (found := _from_init()) and address in ("", found[0]):
+            address, token_file = found
+        address = address or f"127.0.0.1:{_PORT}"
         if insecure is None:
             insecure = os.environ.get("MINGLE_HTTP_INSECURE", "").strip().lower() == "true"
         self.socket = address.removeprefix("unix:") if address.startswith("unix:") else None
         self.url = "http://127.0.0.1" if self.socket else _url(address, insecure)
         self.shown = address if self.socket else self.url
         self.trust = _trust(ca or os.environ.get("MINGLE_HTTP_CA")) if self.url.startswith("https:") else None
-        token_file = token_file or os.environ.get("MINGLE_HTTP_TOKEN_FILE")
         # A daemon changes its working directory before the file is read again.
         self._token_file = Path(token_file).absolute() if token_file else None
         self.headers: dict[str, str] = {}
@@ -35,6 +42,30 @@ class Endpoint:
         """Reads the token file again, and returns the headers for its token."""
         self.headers = headers = {"Authorization": f"Bearer {_token(self._token_file)}"} if self._token_file else {}
         return headers
+
+
+def _from_init() -> tuple[str, Path] | None:
+    """Returns the socket and the token file that `mingle init` has recorded, if this user may read the token."""
+    if sys.platform == "win32":
+        return None
+    base = os.environ.get("XDG_CONFIG_HOME", "")
+    for folder in (base if os.path.isabs(base) else os.path.expanduser("~/.config"), "/etc"):
+        file = Path(folder, "mingle/client.json")
+        try:
+            with file.open("rb") as opened:
+                found, text = os.fstat(opened.fileno()), opened.read()
+        except OSError:
+            continue
+        # Under `sudo -E`, another user's file could send root's token to that user's socket.
+        if found.st_uid not in (0, os.geteuid()) or found.st_mode & 0o022:
+            continue
+        try:
+            contact = json.loads(text)
+            address, token_file = "unix:" + contact["socket"], Path(contact["token_file"])
+        except (ValueError, KeyError, TypeError):
+            raise Misconfigured(f'{file} is corrupt; "mingle members" shows how to write it') from None
+        return (address, token_file) if os.access(token_file, os.R_OK) else None
+    return None
 
 
 def _url(address: str, insecure: bool) -> str:
@@ -83,8 +114,13 @@ def _token(file: Path) -> str:
     lines = [words for words in lines if words]
     if len(lines) == len(lines[0] if lines else "") == 1:
         lines[0].insert(0, "admin")
-    tokens = [(words[0].rstrip(":=").lower(), words[-1]) for words in lines if len(words) == 2]
-    is_valid = all(scope in _SCOPES and token.isascii() and token.isprintable() for scope, token in tokens)
+    tokens = [
+        (words[0].rstrip(":=").lower(), words[1], all(word.lower().startswith("name=") for word in words[2:]))
+        for words in lines
+        if len(words) >= 2 and all("=" in word for word in words[2:])
+    ]
+    is_valid = all(scope in _SCOPES and token.isascii() and token.isprintable() for scope, token, _ in tokens)
     if not (tokens and is_valid and len(tokens) == len(lines)):
         raise Misconfigured(f'the token file {file} must be UTF-8 with one token, or with lines such as "read TOKEN"')
-    return max(tokens, key=lambda it: _SCOPES.index(it[0]))[1]
+    # Within a scope, a token without prefixes has more rights.
+    return max(tokens, key=lambda it: (_SCOPES.index(it[0]), it[2]))[1]
