@@ -42,6 +42,7 @@ pub(super) fn check() -> Result<()> {
     );
     println!("installed, run, removed and purged; no files are left");
     serves(&package)?;
+    init_works(&package)?;
     recipes_work(&package)
 }
 
@@ -229,6 +230,16 @@ fn serves(package: &Path) -> Result<()> {
     fs::copy(package, root.join("mingle.deb"))?;
     boot(&root, package, include_str!("boot.sh"))?;
     println!("the service starts, is reloaded, upgraded, stopped and purged under systemd");
+    Ok(())
+}
+
+/// Runs `mingle init` in a booted Debian, for the first machine of a cluster and for a further one.
+fn init_works(package: &Path) -> Result<()> {
+    let system = debian("init", "amd64", &["iproute2"])?;
+    fs::copy(package, system.join("mingle.deb"))?;
+    fs::copy(root().join("docs/operating/systemd-recipes.md"), system.join("systemd-recipes.md"))?;
+    boot(&system, package, include_str!("init.sh"))?;
+    println!("mingle init sets up the service, with and without an invitation");
     Ok(())
 }
 

@@ -47,7 +47,7 @@ impl Machine {
         self.administer("reload");
     }
 
-    /// Takes the steps in `docs/operating/http-access.md`.
+    /// Takes the steps in `docs/operating/tokens.md`.
     fn rotate(&self) {
         self.accept(&[ADMIN, OLD, NEW]);
         write_secret(&self.folder.path().join("own"), NEW);

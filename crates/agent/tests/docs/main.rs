@@ -57,8 +57,13 @@ const BY_HAND: &[(&str, &str, &str)] = &[
     ),
     (
         "docs/operating/production.md",
-        "install -d -m 700 /var/lib/mingle",
-        "changes the machine, and needs systemd",
+        "mingle init --zone rack-1 --metrics :9374",
+        "needs systemd; `cargo xtask package` runs it in a booted system",
+    ),
+    (
+        "docs/operating/production.md",
+        "mingle init INVITATION --zone rack-2 --metrics :9374",
+        "needs systemd; `cargo xtask package` runs it in a booted system",
     ),
     ("docs/operating/why.md", "mingle why c", "the agent that suspects first is random"),
 ];

@@ -31,6 +31,8 @@ run_in_background() {
     local http=${MINGLE_HTTP:-127.0.0.1:7374} before='' word pid log
     for word in "$@"; do
         if [ "$before" = --http ]; then http=$word; fi
+        # The address may be in a file from `mingle init`.
+        if [ "$before" = --config ] && grep -qs '^http = ' "$word"; then http=$(grep '^http = ' "$word" | cut -d '"' -f 2); fi
         before=$word
     done
     log=$DOCS_AGENTS/${DOCS_FAILS:-$http}
