@@ -41,13 +41,13 @@ pub enum Values {
 /// One value of a metric.
 #[derive(Clone, Debug)]
 pub struct Sample {
-    /// It distinguishes the samples of a metric.
-    pub label: Option<Label>,
+    /// They distinguish the samples of a metric.
+    pub labels: Vec<Label>,
     /// The value.
     pub value: u64,
 }
 
-/// The label of a sample.
+/// A label of a sample.
 #[derive(Clone, Debug)]
 pub struct Label {
     /// The name.
@@ -82,16 +82,16 @@ impl Family {
 
     /// Returns the metric with another sample.
     #[must_use]
-    pub fn with(mut self, label: Option<Label>, value: u64) -> Self {
-        self.add(label, value);
+    pub fn with(mut self, labels: impl IntoIterator<Item = Label>, value: u64) -> Self {
+        self.add(labels, value);
         self
     }
 
     /// Adds a sample to a counter or gauge.
-    pub fn add(&mut self, label: Option<Label>, value: u64) {
+    pub fn add(&mut self, labels: impl IntoIterator<Item = Label>, value: u64) {
         match &mut self.values {
             Values::Counters(samples) | Values::Gauges(samples) => {
-                samples.push(Sample { label, value });
+                samples.push(Sample { labels: labels.into_iter().collect(), value });
             }
             Values::Histogram(_) => unreachable!("a histogram has no single samples"),
         }
@@ -146,9 +146,8 @@ impl Page {
 
     fn samples(&mut self, family: &Family, kind: &str, samples: &[Sample]) {
         self.describe(family, kind);
-        for Sample { label, value } in samples {
-            let label = label.as_ref().map(|label| (label.name, &*label.value));
-            self.sample(&family.name, label, value);
+        for Sample { labels, value } in samples {
+            self.sample(&family.name, labels, value);
         }
     }
 
@@ -157,21 +156,20 @@ impl Page {
         let bucket = format!("{name}_bucket");
         for here in buckets {
             let bound = here.bound.as_secs_f64().to_string();
-            self.sample(&bucket, Some(("le", &bound)), here.count);
+            self.sample(&bucket, &[Label::new("le", bound)], here.count);
         }
-        self.sample(&bucket, Some(("le", "+Inf")), count);
-        self.sample(&format!("{name}_sum"), None, sum.as_secs_f64());
-        self.sample(&format!("{name}_count"), None, count);
+        self.sample(&bucket, &[Label::new("le", "+Inf")], count);
+        self.sample(&format!("{name}_sum"), &[], sum.as_secs_f64());
+        self.sample(&format!("{name}_count"), &[], count);
     }
 
-    fn sample(&mut self, name: &str, label: Option<(&str, &str)>, value: impl Display) {
-        let _ = match label {
-            Some((label, of)) => {
-                let of = of.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-                writeln!(self.text, "{name}{{{label}=\"{of}\"}} {value}")
-            }
-            None => writeln!(self.text, "{name} {value}"),
-        };
+    fn sample(&mut self, name: &str, labels: &[Label], value: impl Display) {
+        self.text.push_str(name);
+        for (place, Label { name, value }) in labels.iter().enumerate() {
+            let text = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+            let _ = write!(self.text, "{}{name}=\"{text}\"", if place == 0 { '{' } else { ',' });
+        }
+        let _ = writeln!(self.text, "{} {value}", if labels.is_empty() { "" } else { "}" });
     }
 }
 
@@ -181,10 +179,8 @@ mod tests {
 
     #[test]
     fn a_family_is_described_once_before_its_samples() {
-        let sample = |state: &'static str, value| Sample {
-            label: Some(Label { name: "state", value: state.into() }),
-            value,
-        };
+        let sample =
+            |state: &'static str, value| Sample { labels: vec![Label::new("state", state)], value };
         let mut page = Page::default();
         page.add(&Family {
             name: "mingle_members".to_owned(),

@@ -57,7 +57,7 @@ fn add(text: &mut String, Family { name, help, values }: &Family) {
         Values::Gauges(samples) => ("gauge", samples.as_slice()),
         Values::Histogram(_) => ("histogram", [].as_slice()),
     };
-    let labels: Vec<_> = samples.iter().filter_map(|sample| sample.label.as_ref()).collect();
+    let labels: Vec<_> = samples.iter().flat_map(|sample| &sample.labels).collect();
     let label = labels.first().map(|label| label.name).unwrap_or_default();
     let labels = match label {
         "" => String::new(),

@@ -62,9 +62,11 @@ fn samples(families: Vec<Family>) -> BTreeMap<String, u64> {
     let mut all = BTreeMap::new();
     for Family { name, values, .. } in families {
         let (Values::Counters(samples) | Values::Gauges(samples)) = values else { continue };
-        for Sample { label, value } in samples {
-            let label = label.map(|label| format!("{{{}={:?}}}", label.name, label.value));
-            all.insert(format!("{name}{}", label.unwrap_or_default()), value);
+        for Sample { labels, value } in samples {
+            let pairs = labels.iter().map(|label| format!("{}={:?}", label.name, label.value));
+            let pairs = Vec::from_iter(pairs).join(",");
+            let series = if pairs.is_empty() { name.clone() } else { format!("{name}{{{pairs}}}") };
+            all.insert(series, value);
         }
     }
     all

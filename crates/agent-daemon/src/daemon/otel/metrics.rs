@@ -79,9 +79,9 @@ fn unit(name: &str) -> &'static str {
     }
 }
 
-fn point(Sample { label, value }: &Sample, times: Times) -> NumberDataPoint {
+fn point(Sample { labels, value }: &Sample, times: Times) -> NumberDataPoint {
     NumberDataPoint {
-        attributes: label.iter().map(attribute).collect(),
+        attributes: labels.iter().map(attribute).collect(),
         start_time_unix_nano: times.started,
         time_unix_nano: times.now,
         // A value above `i64::MAX`, such as a fingerprint, is rounded as in Prometheus.
