@@ -1,5 +1,7 @@
 //! The agent's metrics. `/metrics` and OTLP export the same list.
 
+mod named;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use mingle::metrics::{Family, Label, Sample, Values};
@@ -27,8 +29,11 @@ pub async fn families(agent: &Agent) -> Vec<Family> {
         .extend(super::heap::gauges().map(|(name, help, live)| Family::gauge(name, help, live)));
     families.extend(handlers(&agent.handlers.counters, &agent.messages));
     families.extend(services(&agent.catalogue, &agent.offers));
+    families.push(named::checks(agent.cluster.name(), &agent.offers));
+    families.extend(named::services_down(agent.cluster.name(), &agent.catalogue.services));
     families.extend(jobs(&agent.council.local_jobs()));
     families.push(members(&views::counts(&agent.cluster)));
+    families.extend(named::members_down(&agent.cluster));
     families.extend(sealed(&agent.cluster, &stats));
     families.extend(stats.families(|name| !is_labelled_here(name)));
     families
@@ -141,7 +146,6 @@ fn handlers(counters: &Counters, messages: &Messages) -> [Family; 5] {
     ]
 }
 
-/// Returns the metrics of services. Members choose their names, so no label has one.
 fn services(catalogue: &Catalogue, offers: &Offers) -> [Family; 3] {
     let (all, own) = (catalogue.services.all(), offers.views());
     let by_status = |name, help, count: &dyn Fn(mingle_services::Status) -> usize| {

@@ -10,7 +10,7 @@ use crate::api::problem_docs::Problems;
 
 /// Returns all counters, gauges and histograms in Prometheus text format.
 ///
-/// The number of time series is bounded. Only job names come from other nodes.
+/// The number of time series is bounded. Labels contain names that other members have chosen.
 #[cfg_attr(test, utoipa::path(
     get,
     path = "/metrics",

@@ -60,6 +60,10 @@ fn add(text: &mut String, Family { name, help, values }: &Family) {
     let labels: Vec<_> = samples.iter().flat_map(|sample| &sample.labels).collect();
     let label = labels.first().map(|label| label.name).unwrap_or_default();
     let labels = match label {
+        // This agent has no checks and no outages, so it has no samples that would show the labels.
+        "" if name == "mingle_check_status" => "`member`, `service`, `service_id`, `check`".into(),
+        "" if name == "mingle_service_down" => "`service`".to_owned(),
+        "" if name == "mingle_member_down" => "`member`".to_owned(),
         "" => String::new(),
         // Their values differ from agent to agent.
         "version" | "key" | "replica" => format!("`{label}`"),
@@ -97,6 +101,11 @@ fn add_alerts(text: &mut String) {
         };
         let name = rule.lines().next().unwrap_or_default();
         let summary = field("summary:").replace("{{ $labels.instance }}", "An agent");
+        // Where a label may be missing, the page shows the words that stand in for it.
+        let summary = summary.replace("{{ or $labels.member $labels.instance }}", "an agent");
+        let summary = ["member", "service", "check"].into_iter().fold(summary, |text, label| {
+            text.replace(&format!("{{{{ or $labels.{label} `"), "").replace("` }}", "")
+        });
         let _ = writeln!(text, "| `{name}` | {} | {} |", field("severity:"), cell(&summary));
     }
 }

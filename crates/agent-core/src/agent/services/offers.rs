@@ -411,6 +411,10 @@ impl Offers {
         lock(&self.table).checks()
     }
 
+    pub(crate) fn check_statuses(&self) -> Vec<(Option<Service>, String, Status)> {
+        lock(&self.table).check_statuses()
+    }
+
     fn view(&self, table: &Table, offer: &Offer) -> OfferView {
         let is_of_settings = offer.source == Source::Settings;
         let (written, Definition { service, given, .. }) =

@@ -123,6 +123,21 @@ impl Table {
             .collect()
     }
 
+    /// Returns the service, the ID and the status of each check. Those of a drained service count as
+    /// draining, because they are expected to fail.
+    pub(super) fn check_statuses(&self) -> Vec<(Option<Service>, String, Status)> {
+        let of_node =
+            self.node_checks.iter().map(|(id, it)| (None, id.clone(), it.monitor.status()));
+        let of_services = self.services.values().flat_map(|offer| {
+            offer.monitors.iter().map(move |monitor| {
+                let status =
+                    if self.is_drained(offer) { Status::Draining } else { monitor.status() };
+                (Some(offer.definition.service.clone()), monitor.check().id.clone(), status)
+            })
+        });
+        of_node.chain(of_services).collect()
+    }
+
     /// Returns the checks for other members. A plain drain is not among them, so that it takes effect without new
     /// definitions.
     pub(super) fn listed_checks(&self) -> impl Iterator<Item = (Check, Status)> {

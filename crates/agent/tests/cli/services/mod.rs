@@ -3,6 +3,7 @@
 mod checks;
 mod consul;
 mod dns;
+mod metrics;
 mod resume;
 mod zones;
 
