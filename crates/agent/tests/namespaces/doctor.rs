@@ -1,6 +1,6 @@
 //! Plants each fault in a cluster of five. `mingle doctor` on another member must name it first.
 
-use super::{UNTIL, in_own_network};
+use super::{LINK, UNTIL, in_own_network};
 
 /// Shell functions for the agents `a` to `e`, which have the addresses 127.0.0.1 to 127.0.0.5.
 const CLUSTER: &str = r#"
@@ -166,6 +166,38 @@ fn a_known_member_that_returns_with_a_wrong_address() {
          for name in a b d e; do until_it 'at $name members' '^c .* ms$'; done
          at c leave; wait $(cat c.pid)
          start c --advertise 127.0.0.99; names 'wrong_address: c .*--advertise 127.0.0.3'");
+}
+
+#[test]
+fn an_agent_on_another_machine_that_lacks_bind() {
+    run(&format!(
+        r#"unshare --net sleep 600 & other=$!
+         until_it 'readlink /proc/'$other'/ns/net /proc/$$/ns/net | uniq | wc -l' 2
+         {LINK}; ip link set d1 netns $other
+         there="nsenter --target $other --net"
+         $there ip link set lo up; $there ip link set d1 up; $there ip addr add 10.77.0.2/24 dev d1
+         export MINGLE_ENCRYPT=$(mingle keygen)
+         mingle agent --name e --bind 10.77.0.1 >/dev/null 2>&1 &
+         until_it 'mingle info --ready' ready
+         start_c() {{ MINGLE_HTTP=unix:c.sock $there mingle agent --name c --state c --join 10.77.0.1 "$@" >/dev/null 2>&1 & }}
+         start_c; c=$!
+         for name in e c; do
+           MINGLE_HTTP=unix:$name.sock; names 'loopback_address: c c advertises .*Fix on c: .*--bind'
+           grep -E 'firewall|Allow|correct --advertise' found && exit 1
+           until_it 'mingle doctor --local | head -1' '^warning loopback_address: c$'
+         done
+         kill $c; wait $c; start_c --bind 10.77.0.2; MINGLE_HTTP=unix:e.sock
+         until_it 'mingle members' '^c +10.77.0.2:7946 +alive'; is_well"#
+    ));
+}
+
+#[test]
+fn loopback_is_no_problem_while_all_members_share_a_machine() {
+    run(&format!(
+        "{LINK}; export MINGLE_ENCRYPT=$(mingle keygen); start a; BIND=10.77.0.1 start e
+         until_it 'mingle members' '^a .* ms$'; is_well
+         crash a; names 'member_dead: a '"
+    ));
 }
 
 #[test]

@@ -50,6 +50,7 @@ impl Evidence<'_> {
         // Members can die while the agent waits for them.
         drop_symptoms(&mut found, Kind::MemberUnreachable, Kind::MemberDead);
         drop_symptoms(&mut found, Kind::PathCongested, Kind::MemberDead);
+        findings::loopback::drop_symptoms(&mut found);
         let exhausted = members_with(&found, Kind::OutOfDescriptors);
         found.retain(|it| {
             !Kind::TcpBlocked.is(it) || !it.members.iter().any(|name| exhausted.contains(name))

@@ -26,7 +26,7 @@ use self::questions::Examine;
 pub(crate) use self::questions::Questions;
 use self::report::{Received, Reports};
 use super::Agent;
-use super::findings::{Kind, names_with};
+use super::findings::{Kind, loopback, names_with};
 use crate::api::MissingMember;
 use crate::api::findings::{DoctorView, Finding};
 
@@ -49,13 +49,22 @@ pub async fn examine(agent: &Agent) -> DoctorView {
     // An agent that has not joined has a finding for that.
     let census = Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster));
     // One after the other, they could exceed the time limit of an HTTP request on a distant agent.
-    let ((reports, failures), voters) = tokio::join!(ask(agent, &census), council::ask(agent));
+    let ((mut reports, failures), voters) = tokio::join!(ask(agent, &census), council::ask(agent));
     let of_council = voters.and_then(|voters| voters.judge(cluster.name(), &reports));
     // Reports have limits, and the own one is missing if the agent rests.
     let mut own = agent.findings(&cluster.stats().await).await;
     let reported = reports.get(cluster.name()).into_iter().flat_map(|it| &it.report.findings);
     own.extend(reported.filter(|finding| Kind::RestartUnsafe.is(finding)).cloned());
     let mut found = compare::findings(&reports);
+    let is_silent = |name: &str| matches!(failures.get(name), Some(Failure::Silent(_)));
+    if let Some(finding) = loopback::finding(agent, &Census::local(cluster), is_silent) {
+        // These paths cannot work, and would be blamed on the members at their other ends.
+        for (from, received) in &mut reports {
+            let is_testable = |to: &String| finding.members.iter().all(|it| it != from && it != to);
+            received.report.paths.retain(|to, _| is_testable(to));
+        }
+        found.push(finding);
+    }
     let tests: Vec<_> = reports.iter().map(|(name, it)| (&**name, &it.report.paths)).collect();
     let listed = reports.values().flat_map(|it| &it.report.findings);
     let relayed = listed.filter(|it| Kind::LinkRelayed.is(it)).flat_map(|it| &it.members).collect();

@@ -34,6 +34,7 @@ kinds! {
         StoreBehind = "store_behind",
         ServiceDown = "service_down";
     "warning":
+        LoopbackAddress = "loopback_address",
         WrongAddress = "wrong_address",
         PeerRefused = "peer_refused",
         Resting = "resting",

@@ -9,6 +9,7 @@ mod kind;
 mod last_test;
 mod limits;
 mod links;
+pub(super) mod loopback;
 mod machine;
 mod members;
 mod restart;
@@ -45,6 +46,7 @@ impl Agent {
         findings.extend(self.last_test.findings());
         let census = Census::local(&self.cluster);
         findings.extend(members::missing(self, stats, &census));
+        findings.extend(loopback::finding(self, &census, |_| false));
         let mut links = links::findings(&self.cluster, &census);
         // The last test has named the same fault more precisely.
         links.retain(|link| {
@@ -64,6 +66,7 @@ impl Agent {
         let name = self.cluster.name();
         let mut findings: Vec<_> =
             findings.into_iter().map(|it| kind::attribute(it, name)).collect();
+        loopback::drop_symptoms(&mut findings);
         sort(&mut findings);
         findings
     }
