@@ -98,6 +98,51 @@ fn a_critical_node_check_of_a_member_without_services_is_known_everywhere() {
     wait("all is well", || is_well(&a));
 }
 
+/// Returns the findings of a full examination.
+fn examine(agent: &Agent) -> Vec<Value> {
+    let output = run(&["doctor", "--json", "--http", &agent.http]);
+    let view: Value = serde_json::from_slice(&output.stdout).unwrap();
+    view["findings"].as_array().unwrap().clone()
+}
+
+#[cfg(unix)]
+#[test]
+fn an_api_without_a_token_is_reported_if_another_agent_has_chosen_one() {
+    const KEY: &str = "--encrypt=AQEBAQEBAQEBAQEBAQEBAQ==";
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    write_secret(path("token").as_ref(), "a-token-0123456789");
+    let token = format!("--http-token-file={}", path("token"));
+    let open = Agent::start("open", &[KEY]);
+    let join = |name: &str, flags: &[&str]| {
+        let socket = format!("unix:{}", path(name));
+        let common = [KEY, "--join", &open.gossip(), "--http", &socket];
+        let agent = Agent::start(name, &[&common, flags].concat());
+        open.wait_for_state(name, "alive");
+        agent
+    };
+    let _others = [
+        join("socket", &[]),
+        join("consul", &["--consul-api=127.0.0.1:0"]),
+        join("rpc", &["--serf-rpc=127.0.0.1:0"]),
+        join("rpc-key", &["--serf-rpc=127.0.0.1:0", "--serf-rpc-auth=secret"]),
+    ];
+    wait("all is well", || is_well(&open));
+
+    let _secured = join("secured", &[&token, "--consul-api=127.0.0.1:0"]);
+    let mut found = Vec::new();
+    wait("only the open APIs are reported", || {
+        found = examine(&open);
+        !found.is_empty() && found.iter().all(|it| it["kind"] == "open_api")
+    });
+    let expected = [("consul", "(--consul-api)"), ("open", "(--http)"), ("rpc", "(--serf-rpc)")];
+    assert_eq!(found.len(), expected.len(), "{found:?}");
+    for (finding, (name, flag)) in found.iter().zip(expected) {
+        assert_eq!(finding["fix_on"], serde_json::json!([name]));
+        assert!(finding["cause"].as_str().unwrap().contains(flag), "{finding}");
+    }
+}
+
 #[test]
 fn a_program_that_is_no_agent_is_named_but_is_no_problem() {
     let a = Agent::start("a", &[]);

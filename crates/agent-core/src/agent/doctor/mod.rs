@@ -6,6 +6,7 @@ mod diagnostics;
 mod evidence;
 mod failure;
 mod limits;
+mod open_api;
 mod paths;
 mod questions;
 mod report;
@@ -56,6 +57,11 @@ pub async fn examine(agent: &Agent) -> DoctorView {
     let reported = reports.get(cluster.name()).into_iter().flat_map(|it| &it.report.findings);
     own.extend(reported.filter(|finding| Kind::RestartUnsafe.is(finding)).cloned());
     let mut found = compare::findings(&reports);
+    // Without encryption, a local user needs no API to reach the cluster.
+    if agent.security.is_encrypted() {
+        let agents = reports.iter().map(|(name, it)| (name, &it.report.protection));
+        found.extend(open_api::findings(&Vec::from_iter(agents)));
+    }
     let is_silent = |name: &str| matches!(failures.get(name), Some(Failure::Silent(_)));
     if let Some(finding) = loopback::finding(agent, &Census::local(cluster), is_silent) {
         // These paths cannot work, and would be blamed on the members at their other ends.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::limits::{self, Distance};
+use super::open_api::Protection;
 use super::paths::{self, Tests};
 use super::questions::Examine;
 use crate::agent::Agent;
@@ -33,6 +34,9 @@ pub(super) struct Report {
     pub(super) congested: Tests,
     /// The times at which the question arrived and the answer left, in milliseconds since 1970.
     pub(super) clock_ms: [i64; 2],
+    /// Agents before 0.6 send none, and so count as neither open nor protected.
+    #[serde(default)]
+    pub(super) protection: Protection,
 }
 
 /// The reports by the name of their agent.
@@ -140,6 +144,7 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
         paths,
         congested: Tests::new(),
         clock_ms: [began, clock_ms()],
+        protection: Protection::of(agent),
     };
     report.findings.extend(restart);
     // This fails if the member has given up.
@@ -161,6 +166,15 @@ fn timing(config: &Config) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_agent_that_does_not_report_its_protection_is_not_called_open() {
+        let old = r#"{"findings": [], "version": "0.5.0", "timing": {}, "paths": {}, "clock_ms": [0, 0]}"#;
+        let old: Report = serde_json::from_str(old).unwrap();
+        let new: Protection = serde_json::from_str(r#"{"has_token": true}"#).unwrap();
+        let [a, b] = ["a", "b"].map(str::to_owned);
+        assert_eq!(super::super::open_api::findings(&[(&a, &new), (&b, &old.protection)]), []);
+    }
 
     #[test]
     fn a_congested_path_is_reported_where_mingle_0_4_ignores_it() {

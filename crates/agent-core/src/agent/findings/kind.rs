@@ -29,6 +29,7 @@ kinds! {
         AddressLost = "address_lost",
         OpenPort = "open_port",
         OpenHandlers = "open_handlers",
+        OpenApi = "open_api",
         NotJoined = "not_joined",
         CutOff = "cut_off",
         StoreBehind = "store_behind",

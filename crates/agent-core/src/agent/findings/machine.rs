@@ -77,16 +77,21 @@ pub(super) fn open_gossip(agent: &Agent) -> Option<Finding> {
     })
 }
 
-/// Finds handlers that lend their rights to every user of the machine.
-pub(super) fn open_handlers(agent: &Agent) -> Option<Finding> {
-    let rights = unit::extra_rights().filter(|_| agent.handlers.exist())?;
+/// Returns the flags of the ports through which every user of the machine can control the agent.
+pub(crate) fn open_ports(agent: &Agent) -> impl Iterator<Item = &'static str> {
+    let lacks_token = agent.access.token().is_none();
     let ports = [
         (agent.access.reach == Reach::Loopback, "--http"),
         (matches!(agent.consul_api, Some(ListenAddress::Address(_))), "--consul-api"),
         (agent.serf_rpc.is_some() && !agent.rpc_has_key, "--serf-rpc"),
     ];
-    let (_, port) = ports.into_iter().find(|(is_open, _)| *is_open)?;
-    agent.access.token().is_none().then(|| {
+    ports.into_iter().filter(move |(is_open, _)| lacks_token && *is_open).map(|(_, flag)| flag)
+}
+
+/// Finds handlers that lend their rights to every user of the machine.
+pub(super) fn open_handlers(agent: &Agent) -> Option<Finding> {
+    let rights = unit::extra_rights().filter(|_| agent.handlers.exist())?;
+    open_ports(agent).next().map(|port| {
         Kind::OpenHandlers.here(
             format!("Handlers run {rights}, and every local user can trigger them through the {port} port."),
             "Add --http-token-file, or use a Unix socket instead of the port.",

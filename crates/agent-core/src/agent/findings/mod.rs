@@ -28,6 +28,7 @@ pub use self::counters::Counters;
 pub use self::files::Files;
 pub use self::kind::{KINDS, Kind, sort};
 pub(crate) use self::last_test::LastTest;
+pub(super) use self::machine::open_ports;
 pub use self::usage::Usage;
 pub(super) use self::words::{names, names_with};
 use super::Agent;
