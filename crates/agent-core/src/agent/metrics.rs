@@ -35,6 +35,7 @@ pub async fn families(agent: &Agent) -> Vec<Family> {
     families.push(members(&views::counts(&agent.cluster)));
     families.extend(named::members_down(&agent.cluster));
     families.extend(sealed(&agent.cluster, &stats));
+    families.extend(key_wear(agent));
     families.extend(stats.families(|name| !is_labelled_here(name)));
     families
 }
@@ -223,6 +224,25 @@ fn sealed(cluster: &Cluster, stats: &Stats) -> Vec<Family> {
         Family::new(stat.name, stat.help, stat.kind).with(Some(key), stat.value)
     };
     sealed.map(family).collect()
+}
+
+fn key_wear(agent: &Agent) -> Vec<Family> {
+    let Some((key, wear)) = agent.primary_key_wear() else { return Vec::new() };
+    let gauge = |name, help, value| {
+        Family::new(name, help, Kind::Gauge).with([Label::new("key", key.clone())], value)
+    };
+    vec![
+        gauge(
+            "key_probe_messages",
+            "Estimated pings and acks of all members under the primary AES-GCM key; kept across restarts.",
+            wear.probes,
+        ),
+        gauge(
+            "key_other_messages",
+            "Other messages of this agent under the primary AES-GCM key; kept across restarts.",
+            wear.other,
+        ),
+    ]
 }
 
 /// The second name is the old name of the first.

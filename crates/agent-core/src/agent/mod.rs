@@ -80,6 +80,7 @@ pub struct Agent {
     /// The findings about the disk and the certificates on it.
     pub files: findings::Files,
     pub last_test: findings::LastTest,
+    pub key_wear: findings::KeyWear,
     /// The largest users of the stores that are near a limit.
     pub usage: findings::Usage,
     pub paths: Paths,
@@ -182,6 +183,7 @@ impl Agent {
             counters: findings::Counters::default(),
             files: findings::Files::default(),
             last_test: findings::LastTest::default(),
+            key_wear: findings::KeyWear::default(),
             usage: findings::Usage::default(),
             paths: Paths::open(&cluster),
             questions: doctor::Questions::new(&cluster),

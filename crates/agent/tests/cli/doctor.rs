@@ -105,6 +105,48 @@ fn examine(agent: &Agent) -> Vec<Value> {
     view["findings"].as_array().unwrap().clone()
 }
 
+#[test]
+fn the_use_of_a_key_is_added_up_over_agents_and_restarts_until_it_is_rotated() {
+    const EIGHTH: u64 = 1 << 29;
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let start = |place: usize, flags: &[&str]| {
+        let (name, state) = (["a", "b"][place], directories[place].path().to_str().unwrap());
+        let keys = format!("{state}/keys.json");
+        write_secret(keys.as_ref(), r#"["AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE="]"#);
+        Agent::start(name, &[&["--keyring-file", &keys, "--state", state], flags].concat())
+    };
+    let key = mingle::Key::from_bytes(&[1; 32]).unwrap().fingerprint();
+    let plant = |place: usize, probes: u64, other: u64| {
+        let text =
+            serde_json::json!({"keys": {format!("{key:08x}"): {"probes": probes, "other": other}}});
+        let file = directories[place].path().join(["a.key-use", "b.key-use"][place]);
+        std::fs::write(file, text.to_string()).unwrap();
+    };
+    let metrics = |agent: &Agent| agent.request("GET /metrics HTTP/1.1\r\nHost: localhost", "");
+
+    plant(0, 4 * EIGHTH, 0);
+    finding(&start(0, &[]), "key_wearing_out");
+    let unlimited = start(0, &["--cipher=xchacha20-poly1305"]);
+    assert!(is_well(&unlimited) && !metrics(&unlimited).contains("key_probe_messages"));
+    drop(unlimited);
+
+    plant(0, 2 * EIGHTH, EIGHTH);
+    plant(1, EIGHTH, EIGHTH);
+    let a = start(0, &[]);
+    let b = start(1, &["--join", &a.gossip()]);
+    a.wait_for_state("b", "alive");
+    wait("the key is half used", || !is_well(&a));
+    let [found] = &examine(&a)[..] else { panic!("there are other findings") };
+    let text = found["text"].as_str().unwrap();
+    for words in ["about 50 %", "mingle keys rotate", "xchacha20-poly1305"] {
+        assert!(text.contains(words), "{text}");
+    }
+    a.ask(&["doctor", "--local"]);
+    assert!(metrics(&b).contains(&format!("mingle_key_other_messages{{key=\"{key:08x}\"}} 5368")));
+    a.ask(&["keys", "rotate"]);
+    assert!(examine(&a).iter().all(|it| it["kind"] != "key_wearing_out"));
+}
+
 #[cfg(unix)]
 #[test]
 fn an_api_without_a_token_is_reported_if_another_agent_has_chosen_one() {

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::report::{Received, Report, Reports};
-use crate::agent::findings::{Kind, names, names_with};
+use crate::agent::findings::{Kind, Wear, names, names_with};
 use crate::api::findings::Finding;
 use crate::output::cell;
 
 pub(super) fn findings(reports: &Reports) -> Vec<Finding> {
     let mut findings = clocks(reports);
     findings.extend(versions(reports));
+    findings.extend(worn_keys(reports));
     let flags: BTreeSet<_> = reports.values().flat_map(|it| it.report.timing.keys()).collect();
     for flag in flags {
         for (members, [own, usual]) in deviations(reports, |report| report.timing.get(flag)) {
@@ -41,6 +42,19 @@ fn versions(reports: &Reports) -> Vec<Finding> {
         Kind::MixedVersions.about(members, cause, "Finish the rolling upgrade.")
     };
     groups.into_iter().map(finding).collect()
+}
+
+/// Adds up the use of each key, of which no single agent knows all.
+fn worn_keys(reports: &Reports) -> Vec<Finding> {
+    let mut keys = BTreeMap::<_, (Wear, Vec<_>)>::new();
+    for (name, Received { report, .. }) in reports {
+        if let Some((key, wear)) = &report.key_wear {
+            let (sum, members) = keys.entry(key).or_default();
+            *sum = sum.merge(*wear);
+            members.push(name);
+        }
+    }
+    keys.into_iter().filter_map(|(key, (wear, members))| wear.finding(key, members)).collect()
 }
 
 /// Returns the members with each value other than the usual one, and both values.

@@ -17,6 +17,7 @@ use super::open_api::Protection;
 use super::paths::{self, Tests};
 use super::questions::Examine;
 use crate::agent::Agent;
+use crate::agent::findings::Wear;
 use crate::api::findings::Finding;
 use crate::output::json_line;
 use crate::text::truncated;
@@ -37,6 +38,9 @@ pub(super) struct Report {
     /// Agents before 0.6 send none, and so count as neither open nor protected.
     #[serde(default)]
     pub(super) protection: Protection,
+    /// The fingerprint and the use of the primary key, if the cipher wears it out. Since 0.6.
+    #[serde(default)]
+    pub(super) key_wear: Option<(String, Wear)>,
 }
 
 /// The reports by the name of their agent.
@@ -145,6 +149,7 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
         congested: Tests::new(),
         clock_ms: [began, clock_ms()],
         protection: Protection::of(agent),
+        key_wear: agent.primary_key_wear(),
     };
     report.findings.extend(restart);
     // This fails if the member has given up.

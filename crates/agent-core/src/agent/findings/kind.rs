@@ -69,6 +69,7 @@ kinds! {
         StoreWriters = "store_writers",
         CertificateNotRenewed = "certificate_not_renewed",
         CertificateExpires = "certificate_expires",
+        KeyWearingOut = "key_wearing_out",
         RestartUnsafe = "restart_unsafe",
         ReloadFailed = "reload_failed",
         SeedUnresolved = "seed_unresolved",

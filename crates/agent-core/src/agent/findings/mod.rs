@@ -5,6 +5,8 @@ mod council;
 mod counters;
 mod data;
 mod files;
+mod key_tracking;
+mod key_wear;
 mod kind;
 mod last_test;
 mod limits;
@@ -26,6 +28,8 @@ use tokio::time::{sleep, timeout};
 pub(super) use self::council::{counts_voters, of_voters};
 pub use self::counters::Counters;
 pub use self::files::Files;
+pub use self::key_wear::KeyWear;
+pub(super) use self::key_wear::Wear;
 pub use self::kind::{KINDS, Kind, sort};
 pub(crate) use self::last_test::LastTest;
 pub(super) use self::machine::open_ports;
@@ -55,6 +59,7 @@ impl Agent {
         });
         findings.extend(links);
         findings.extend(limits::findings(self, stats, &census));
+        findings.extend(key_tracking::finding(self));
         findings.extend(council::of_all(&self.cluster, &self.council));
         findings.extend(data::services(self));
         findings.extend(data::node_checks(self));
@@ -119,6 +124,10 @@ impl Agent {
 
 /// Takes the samples that later findings need, until the node stops.
 pub(super) async fn sample(agent: Arc<Agent>) {
+    tokio::join!(sample_counters(&agent), key_tracking::track(&agent));
+}
+
+async fn sample_counters(agent: &Agent) {
     while timeout(counters::INTERVAL, agent.cluster.stopped()).await.is_err() {
         agent.counters.note(&agent.cluster.stats().await);
         // A disk that hangs must be known before the first caller asks.
