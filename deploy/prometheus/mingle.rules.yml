@@ -3,7 +3,7 @@
 # The label `instance` identifies an agent. If an agent only answers on its loopback, the local
 # scraper must set this label. All other labels of the target, such as job and cluster, distinguish
 # clusters, so rules that compare agents aggregate `without (instance)`. The thresholds are for the
-# profile `lan`.
+# profile `lan`. Targets must not have the labels `member`, `service` or `check`, which metrics use.
 groups:
   - name: mingle
     rules:
@@ -62,13 +62,30 @@ groups:
       # A machine that reboots is back within 15 minutes. One that does not return counts as missing
       # until it is marked as left, or until `reap_time` has passed. A busy fleet always has some dead
       # ephemeral members, and agents before 0.5 lack their metric.
+      #
+      # The first part raises one alert for each member. An isolated agent lists all others as dead,
+      # so it only counts agents that see more than half as many members as the best connected one.
+      # The second part raises one alert for members that no agent names, because of the limit on
+      # series or because all agents are older than 0.6.
       - alert: MingleMemberMissing
-        expr: max without (instance) ((mingle_missing_failed - mingle_missing_ephemeral) or mingle_missing_failed) > 0
+        expr: |
+          max without (instance) (
+            mingle_member_down and ignoring (member) (
+              2 * sum without (state) (mingle_members{state=~"alive|suspect"})
+              > ignoring (instance) group_left ()
+              max without (instance) (sum without (state) (mingle_members{state=~"alive|suspect"}))
+            )
+          )
+          or (
+            max without (instance) ((mingle_missing_failed - mingle_missing_ephemeral) or mingle_missing_failed) > 0
+            unless max without (instance) ((mingle_missing_failed - mingle_missing_ephemeral) or mingle_missing_failed)
+            <= count without (member) (count without (instance) (mingle_member_down))
+          )
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "At least one member is down (members: {{ $value }})."
+          summary: "{{ or $labels.member `At least one member` }} is down."
           description: >-
             List the dead members with "mingle members --state dead", and run "mingle why NAME" to see why each failed.
             Restart the member, or run "mingle force-leave NAME" if it will not return.
@@ -131,29 +148,45 @@ groups:
             to see the reason and the recovery progress. Check for long pauses, and for packet loss in both directions.
           runbook_url: docs/operating/flapping.md#what-to-do
 
-      # A restart of a single instance takes less than this.
+      # A restart of a single instance takes less than this. Agents before 0.6 name no checks.
       - alert: MingleServiceCritical
-        expr: mingle_service_offers{status="critical"} > 0
+        expr: |
+          mingle_check_status{service!=""} == 2
+          or (mingle_service_offers{status="critical"} > 0 unless ignoring (status) mingle_services_down_unnamed)
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has failing health checks (services: {{ $value }})."
+          summary: "{{ or $labels.service `A service` }} is failing its health check on {{ or $labels.member $labels.instance }}."
           description: >-
-            The failing instances receive no traffic. Run "mingle services own" on the affected machine to see the check
-            output.
+            The instance receives no traffic. Run "mingle services own" on the affected machine to see the output of
+            {{ or $labels.check `the check` }}.
           runbook_url: docs/guides/checks.md#health-checks
 
-      # Each agent sees all services, so the minimum ignores one whose view is wrong.
+      # The first part raises one alert for each service. Each agent sees all services, so half of them
+      # must agree, which ignores an agent whose view is wrong. An agent that has reached its limit on
+      # series cannot contradict a name, and counts as agreeing. The second part raises one alert for
+      # services that no agent names, because of that limit or because all agents are older than 0.6.
       - alert: MingleServiceDown
-        expr: min without (instance) (mingle_services_down) > 0
+        expr: |
+          (
+            sum without (instance) (
+              mingle_service_down * ignoring (service) group_left () (mingle_services_down_unnamed == bool 0)
+            )
+            + ignoring (service) group_left () sum without (instance) (mingle_services_down_unnamed > bool 0)
+          ) / ignoring (service) group_left () count without (instance) (mingle_services_down_unnamed) >= 0.5
+          or (
+            min without (instance) (mingle_services_down) > 0
+            unless min without (instance) (mingle_services_down)
+            <= count without (service) (count without (instance) (mingle_service_down))
+          )
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "At least one service has no healthy instance (services: {{ $value }})."
+          summary: "{{ or $labels.service `At least one service` }} has no healthy instance."
           description: >-
-            Find the service with "mingle services", and run "mingle why NAME" to see its health check output. If a
+            List the services with "mingle services", and run "mingle why NAME" to see the health check output. If a
             machine will not return, remove its instances with "mingle force-leave".
           runbook_url: docs/guides/services.md#failures
 
@@ -368,14 +401,20 @@ groups:
             No machine has run the job successfully since. Run "mingle council status" to see where the job failed.
           runbook_url: docs/operating/troubleshooting/council.md#a-job-does-not-succeed
 
-      # Every agent reports the node checks of all members, so one alert is enough.
+      # Each agent names its own checks. Every agent also has a finding about the checks of all members,
+      # which reveals a member that is not scraped, or is older than 0.6.
       - alert: MingleNodeCheckCritical
-        expr: max without (instance, kind) (mingle_findings{kind="node_check_critical"}) > 0
+        expr: |
+          mingle_check_status{service=""} == 2
+          or (
+            max without (instance, kind) (mingle_findings{kind="node_check_critical"}) > 0
+            unless count without (instance, member, check) (mingle_check_status{service=""} == 2)
+          )
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "A member is failing a node check."
+          summary: "{{ or $labels.member `A member` }} is failing {{ or $labels.check `a node check` }}."
           description: >-
             The member's services receive no traffic. Run "mingle doctor" to see the member and the check.
           runbook_url: docs/guides/consul.md#node-checks-and-maintenance-mode
@@ -448,6 +487,18 @@ groups:
             tombstones or seeds. If "mingle members" lists unfamiliar names, block their source.
           runbook_url: docs/operating/troubleshooting/agent.md#a-limit-is-reached
 
+      # Every agent that knows the member reports it, so one alert is enough.
+      - alert: MingleLoopbackAddress
+        expr: max without (instance, kind) (mingle_findings{kind="loopback_address"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member advertises a loopback address to other machines."
+          description: >-
+            Run "mingle doctor" on any machine to see the member, and restart its agent with --bind.
+          runbook_url: docs/operating/troubleshooting/members.md#a-member-advertises-a-loopback-address
+
       # All agents share these limits, so one alert is enough.
       - alert: MingleLimitNear
         expr: max without (instance, kind) (mingle_findings{kind="limit_near"}) > 0
@@ -489,7 +540,7 @@ groups:
       # is reported after the time that a restart or a renewal may take.
       - alert: MingleProblem
         expr: |
-          mingle_findings{kind!~"council_without_majority|cut_off|events_dropped|job_.*|limit_near|limit_reached|member_dead|name_conflict|no_spare_voter|node_check_critical|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_lagging|store_nearly_full|store_repaired|udp_blocked|voter_.*"} > 0
+          mingle_findings{kind!~"council_without_majority|cut_off|events_dropped|job_.*|key_wearing_out|limit_near|limit_reached|loopback_address|member_dead|name_conflict|no_spare_voter|node_check_critical|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_lagging|store_nearly_full|store_repaired|udp_blocked|voter_.*"} > 0
         for: 5m
         labels:
           severity: warning
@@ -499,10 +550,9 @@ groups:
             Run "mingle doctor" on any machine to see the cause and the fix.
           runbook_url: docs/operating/doctor.md#find-the-fault
 
-  # A key is safe for 2^32 messages of all agents together (SECURITY.md). The agents' counters
-  # restart at zero with each agent, so a recording rule stores the increase of every hour for each
-  # key. Keep the data for at least as long as you use a key (--storage.tsdb.retention.time); the
-  # alerts look back 90 days. They ignore keys that are no longer used.
+  # An AES-GCM key is safe for 2^32 messages of all members together (SECURITY.md), which can take
+  # years. Two records of its use cover each other's gaps, and the alerts use the higher one. They
+  # ignore keys that no longer wear out.
   - name: mingle-key
     interval: 1h
     rules:
@@ -513,12 +563,29 @@ groups:
             increase(mingle_messages_sealed_total[1h]) or increase(mingle_messages_sealed_under_key[1h])
           )
 
-      # Half of the budget; the agent's log warns at the same point. A hundred nodes that each send
+      # The first record is a running total, which outlasts Prometheus's retention time and all agents.
+      # It begins with the history that Prometheus has.
+      - record: key:mingle_messages_sealed:total
+        expr: |
+          last_over_time(key:mingle_messages_sealed:total[90d]) + key:mingle_messages_sealed:increase1h
+          or (sum_over_time(key:mingle_messages_sealed:increase1h[90d]) and key:mingle_messages_sealed:increase1h)
+
+      # The second is the agents' own estimate, as in "mingle doctor". It includes the time before
+      # Prometheus began to scrape, and the probes of members that are not scraped.
+      - record: key:mingle_messages_sealed:estimate
+        expr: max without (instance) (mingle_key_probe_messages) + sum without (instance) (mingle_key_other_messages)
+
+      - record: key:mingle_messages_sealed:max
+        expr: |
+          (
+            key:mingle_messages_sealed:estimate > key:mingle_messages_sealed:total
+            or key:mingle_messages_sealed:total
+          ) and key:mingle_messages_sealed:increase1h > 0
+
+      # Half of the budget; "mingle doctor" warns at the same point. A hundred nodes that each send
       # 20 packets a second reach it after 12 days, and have 12 days left.
       - alert: MingleKeyHalfUsed
-        expr: |
-          sum_over_time(key:mingle_messages_sealed:increase1h[90d]) > 2 ^ 31
-          and key:mingle_messages_sealed:increase1h
+        expr: key:mingle_messages_sealed:max > 2 ^ 31
         for: 1h
         labels:
           severity: warning
@@ -526,14 +593,13 @@ groups:
           summary: "{{ $value | humanize }} messages were encrypted with key {{ $labels.key }}; the limit is 4.29G."
           description: >-
             The encryption key has reached half of its safe usage limit. Rotate the key with "mingle keys rotate". At a
-            constant message rate, the time remaining equals the time since the last rotation.
+            constant message rate, the time remaining equals the time since the last rotation. Without Serf agents, you
+            can also switch to XChaCha20-Poly1305 (--cipher), whose keys never wear out.
           runbook_url: docs/operating/troubleshooting/agent.md#a-key-is-nearly-used-up
 
       # Three quarters of the budget: the same hundred nodes have six days left.
       - alert: MingleKeyNearlyUsedUp
-        expr: |
-          sum_over_time(key:mingle_messages_sealed:increase1h[90d]) > 3 * 2 ^ 30
-          and key:mingle_messages_sealed:increase1h
+        expr: key:mingle_messages_sealed:max > 3 * 2 ^ 30
         for: 1h
         labels:
           severity: critical
@@ -541,5 +607,6 @@ groups:
           summary: "{{ $value | humanize }} messages were encrypted with key {{ $labels.key }}; the limit is 4.29G."
           description: >-
             Rotate the key now with "mingle keys rotate". After 2^32 messages, a nonce may repeat. That would break the
-            encryption of two messages and the authentication of all messages.
+            encryption of two messages and the authentication of all messages. Without Serf agents, you can then switch
+            to XChaCha20-Poly1305 (--cipher), whose keys never wear out.
           runbook_url: docs/operating/troubleshooting/agent.md#a-key-is-nearly-used-up

@@ -21,12 +21,14 @@ pub(super) struct Case {
     fault: fn(&mut Ground) -> Result<()>,
     /// The alerts that must fire.
     pub(super) fires: &'static [&'static str],
+    /// Parts of summaries, each of which exactly one firing alert must have.
+    pub(super) says: &'static [&'static str],
 }
 
 /// The cluster without a fault, in which no alert may fire.
 pub(super) const HEALTHY: &str = "healthy";
 
-pub(super) const CASES: [Case; 21] = [
+pub(super) const CASES: [Case; 22] = [
     Case {
         cluster: HEALTHY,
         agents: 3,
@@ -34,6 +36,7 @@ pub(super) const CASES: [Case; 21] = [
         flags: &["--encrypt", KEY],
         fault: |_| Ok(()),
         fires: &[],
+        says: &[],
     },
     Case { agents: 4, fault: split, ..one("split", &["MingleSplitBrain", "MingleMemberMissing"]) },
     Case { agents: 3, fault: small_packets, ..one("small_packets", &["MingleViewsDiffer"]) },
@@ -69,7 +72,9 @@ pub(super) const CASES: [Case; 21] = [
         ..one("full_store", &["MingleStoreNearlyFull"])
     },
     Case {
+        agents: 3,
         fault: dead_service,
+        says: &["web has no healthy", "db has no healthy", "web is failing", "db is failing"],
         ..one("dead_service", &["MingleServiceCritical", "MingleServiceDown"])
     },
     Case {
@@ -78,11 +83,17 @@ pub(super) const CASES: [Case; 21] = [
         fault: split_unevenly,
         ..one("cut_off", &["MingleServicesCutOff"])
     },
+    Case {
+        agents: 4,
+        fault: dead_members,
+        says: &["-3 is down", "-4 is down"],
+        ..one("dead_members", &["MingleMemberMissing"])
+    },
     Case { late: 1, fault: small_store, ..one("small_store", &["MingleReplicaBehind"]) },
 ];
 
 const fn one(cluster: &'static str, fires: &'static [&'static str]) -> Case {
-    Case { cluster, agents: 1, late: 0, flags: &[], fault: |_| Ok(()), fires }
+    Case { cluster, agents: 1, late: 0, flags: &[], fault: |_| Ok(()), fires, says: &[] }
 }
 
 /// Keys that only this test uses.
@@ -201,9 +212,16 @@ fn split_unevenly(ground: &mut Ground) -> Result<()> {
     ground.lose_streams()
 }
 
-/// Offers a service on a port where nothing listens.
+/// Offers two services on a port where nothing listens.
 fn dead_service(ground: &mut Ground) -> Result<()> {
-    ground.ask(1, &["services", "add", "web:1"])
+    ground.ask(1, &["services", "add", "web:1"])?;
+    ground.ask(2, &["services", "add", "db:1"])
+}
+
+/// Kills two of four agents.
+fn dead_members(ground: &mut Ground) -> Result<()> {
+    ground.agents.truncate(2);
+    Ok(())
 }
 
 /// Drops large packets. Pings get through, but the message about a new long tag does not.

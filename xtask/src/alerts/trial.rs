@@ -16,6 +16,7 @@ use super::prometheus::{Alert, Prometheus};
 use super::{TESTS, syntax};
 use crate::agent::loopback::names;
 use crate::shell::root;
+use crate::wait::until;
 
 /// The time limit for the whole test.
 const LIMIT: Duration = Duration::from_secs(175);
@@ -52,6 +53,7 @@ pub(super) fn run(program: &Path, folder: &Path) -> Result<()> {
         case.induce(ground)?;
     }
     wait_for_alerts(&prometheus)?;
+    wait_for_names(&prometheus)?;
     // Some metrics exist only after a fault, such as those of a job. Other faults stop an agent.
     let agents = grounds.iter().flat_map(|ground| &ground.agents);
     let pages: Vec<_> = agents.filter_map(|agent| agent.metrics().ok()).collect();
@@ -107,6 +109,22 @@ fn wait_for_alerts(prometheus: &Prometheus) -> Result<()> {
             println!("{:5.1} s  {}{also}: {summary}", after.as_secs_f64(), shown(from_ref(&alert)));
             syntax::rendered(&annotations)?;
             seen.insert(alert, after);
+        }
+    }
+    Ok(())
+}
+
+/// Waits until each outage has exactly one alert that names it.
+fn wait_for_names(prometheus: &Prometheus) -> Result<()> {
+    for case in &CASES {
+        for words in case.says {
+            let says_it = |(alert, annotations): &(Alert, Value)| {
+                let summary = annotations["summary"].as_str().unwrap_or_default();
+                alert.cluster == case.cluster && summary.contains(words)
+            };
+            until(&format!("exactly one alert in {} says {words:?}", case.cluster), || {
+                Ok(prometheus.firing()?.into_iter().filter(says_it).count() == 1)
+            })?;
         }
     }
     Ok(())
