@@ -20,12 +20,17 @@ test('services, instances and the output of checks are shown as text while they 
   const instances = page.locator('#instances-list li');
   await expect(instances).toContainText([/^c critical.*:8080/, /^b passing/]);
   await expect(instances.first().locator('.check pre')).toHaveText(/^first\n<img src=x>$/);
-  await expect(instances.first().locator('.pairs div')).toContainText(['Address', 'Tags<b>v2</b>', 'Metadatacommit=<b>1f3a</b>']);
+  await expect(instances.first().locator('.pairs div')).toContainText([/^Critical since\d{4}-.* UTC$/, 'Address', 'Tags<b>v2</b>', 'Metadatacommit=<b>1f3a</b>']);
+  const [{ checks }] = await cluster.ask('c', '/v1/services/web/why');
+  await expect(instances.locator('time')).toHaveAttribute('datetime', checks[0].since);
   await expect(page.locator('img, b')).toHaveCount(0);
   await picture(page, 'services');
 
   await cluster.kill('b');
   await expect(instances.first()).toContainText(/^b critical.*dead/);
+  const { since } = await cluster.ask('a', '/v1/members/b');
+  await expect(instances.first().locator('time')).toHaveAttribute('datetime', since);
+  await picture(page, 'services-dead');
   await page.getByRole('searchbox').fill('db');
   await expect(notice(page)).toHaveText('No service matches the filter.');
   await page.getByRole('button', { name: 'Close' }).click();

@@ -17,7 +17,7 @@ import { getWithin, Refusal } from './api.js';
  * @property {Record<string, string>} meta
  * @property {number} weight
  * @property {?string} zone
- * @typedef {{id: string, kind: string, of_node: boolean, status: Status, output: string}} Check
+ * @typedef {{id: string, kind: string, of_node: boolean, status: Status, since: string, output: string}} Check
  * @typedef {{instance: Instance, checks: ?Check[], unknown: ?string}} Checked
  * @typedef {{services: Service[], failing: Instance[], costMs: number}} Catalogue
  *   `costMs` is added to the polling interval, so that a large cluster is polled less often.

@@ -21,11 +21,13 @@ export class ServicesView {
   /** @type {Poller<import('./catalogue.js').Checked[]>} */
   #instances = new Poller({ load: (signal, name) => loadChecks([name], signal), pauseAfter: () => PAUSE_MS, onChange: () => this.#renderInstances() });
   #catalogue;
+  #model;
   /** @type {Listing<Service>} */
   #listing;
 
   /** @param {import('./views.js').Context} context */
-  constructor({ health, onChange }) {
+  constructor({ model, health, onChange }) {
+    this.#model = model;
     this.#catalogue = health.catalogue;
     this.#listing = new Listing({
       view: 'services',
@@ -65,7 +67,10 @@ export class ServicesView {
     const order = all.length > MAX_QUERIED ? `the worst ${MAX_QUERIED} of ${grouped(all.length)}` : 'worst first';
     if (value === null) setText(byId('instances-state'), failure === '' ? 'loading' : 'unknown');
     else setText(byId('instances-state'), all.length === 0 ? 'no instances' : order);
-    showChildren(byId('instances-list'), all.slice(0, MAX_QUERIED).map((checked) => instanceItem(checked, memberLink(checked.instance.member))));
+    showChildren(byId('instances-list'), all.slice(0, MAX_QUERIED).map((checked) => {
+      const name = checked.instance.member;
+      return instanceItem(checked, memberLink(name), this.#model.members.get(name));
+    }));
   }
 
   #render() {
