@@ -48,7 +48,8 @@ for (const width of [1280, 390]) {
     await cluster.acquire('voter', 'backup');
     await cluster.register('voter', 'db:5432,tag=primary,meta.version=16');
     await cluster.run('voter', 'services', 'report', 'db', 'critical', '--output', 'disk full');
-    await expect(page.locator('#quorum-summary li')).toContainText('critical');
+    await expect(page.locator('#quorum-summary li')).toHaveText('voter leader');
+    await expect(page.locator('#members-summary li').first()).toContainText('critical');
     await expect(page.locator('#problems .severity')).toContainText(['critical', 'warning']);
     await expectAccessible(page, 'an overview with problems');
     await page.locator('#services-summary').getByRole('link').click();

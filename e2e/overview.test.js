@@ -20,7 +20,7 @@ test('the web UI opens on health, without protocol figures or a cluster-wide exa
   await picture(page, 'overview-healthy');
 });
 
-test('a member with a critical check looks healthy nowhere, until the check passes', async ({ page, cluster }, info) => {
+test('a member with a critical check is critical until the check passes, but remains a healthy voter', async ({ page, cluster }, info) => {
   await cluster.foundCouncil(info.outputPath('state'));
   for (const member of ['c', 'voter']) await cluster.register(member, 'db:5432');
   await page.goto(cluster.page);
@@ -30,13 +30,18 @@ test('a member with a critical check looks healthy nowhere, until the check pass
     await expect(locator.locator('.verdict')).toHaveText('critical');
     await expect(locator.locator(GREEN)).toHaveCount(0);
   };
+  const expectHealthyVoter = async (locator) => {
+    await expect(locator).toHaveText('voter leader');
+    await expect(locator.locator(GREEN)).toHaveCount(1);
+  };
   await expectCritical(summaryRow(page, 'members', 'voter'));
-  await expectCritical(summaryRow(page, 'quorum', 'voter'));
+  await expectHealthyVoter(summaryRow(page, 'quorum', 'voter'));
+  await picture(page, 'overview-critical-check');
   await expect(page.locator('#members-summary .figure')).toHaveText('5 of 6 healthy');
   await problemLink(page, 'service db').click();
   await expectCritical(page.locator('#instances-list li').filter({ hasText: 'disk full' }));
   await tab(page, 'locks').click();
-  await expectCritical(page.locator('#voters li'));
+  await expectHealthyVoter(page.locator('#voters li'));
   await tab(page, 'diagnostics').click();
   await expectCritical(listed(page).filter({ hasText: 'voter' }));
   await expect(page.getByRole('option', { name: /^voter: critical/ })).toHaveClass('critical');
@@ -151,6 +156,16 @@ test.describe('in a simulated cluster', () => {
       invented.serveInstances([{ service: 'db', member: bad, status: 'critical' }, { service: 'db', member: good }]);
       await expect(page.locator('#members-summary li')).toHaveText([`${bad} db is critical critical`, `${good} healthy`]);
     }
+  });
+
+  test('a voter is critical for a problem of its agent, but not for a node check', async ({ page, invent }) => {
+    const invented = await invent(3);
+    invented.voters = ['node-0', 'node-1', 'node-2'];
+    invented.serve('/v1/council', { voters: invented.voters.map((name) => ({ name, problem: null })), leader: 'node-0', held: [], runs: [] });
+    const finding = (kind, severity, name) => ({ kind, severity, members: [name], subject: { type: 'member', names: [name] }, text: kind });
+    await invented.serveFindings([finding('disk_failing', 'critical', 'node-1'), finding('node_check_critical', 'warning', 'node-2')]);
+    await page.goto(invented.page);
+    await expect(page.locator('#quorum-summary li')).toHaveText(['node-0 leader', 'node-1 follower critical', 'node-2 follower']);
   });
 
   test('300 members are summarised with the worst first', async ({ page, invent }) => {

@@ -2,6 +2,7 @@
 // Small elements that show a status the same way in every view.
 
 import { STATUSES } from './catalogue.js';
+import { assess } from './condition.js';
 import { element, mark } from './dom.js';
 import { memberLink } from './listing.js';
 import { grouped, legible, statusOf } from './text.js';
@@ -40,14 +41,17 @@ export function statusBar(counts) {
 }
 
 /**
- * Lists the voters with their roles. A voter looks healthy only if its member is healthy too.
+ * Lists the voters with their roles. A voter looks healthy only if its agent is healthy too. Health checks
+ * belong to applications, and do not affect voting.
  * @param {import('./council.js').Council} council
  * @param {Map<string, Member>} members
+ * @param {?Map<string, import('./condition.js').Trouble>} agentTroubles
  * @returns {HTMLElement[]}
  */
-export function voterItems({ voters, leader }, members) {
+export function voterItems({ voters, leader }, members, agentTroubles) {
   return voters.map(({ name, problem }) => {
-    const member = members.get(name);
+    const known = members.get(name);
+    const member = known && { ...known, ...assess(known, agentTroubles) };
     const condition = member?.condition ?? 'unknown';
     const isFine = member === undefined || condition === 'healthy' || condition === 'alive';
     const role = condition === 'dead' ? 'not voting' : (problem ?? (name === leader ? 'leader' : 'follower'));

@@ -1,5 +1,5 @@
 // @ts-check
-// Combines a member's gossip state, checks and findings into the one status that every view shows.
+// Combines a member's gossip state, checks and findings into the status that the views show.
 // Independent of the document.
 
 import { spell } from './text.js';
@@ -55,6 +55,14 @@ export function troublesOf(failing, findings) {
     for (const name of subject.names) add(name, kind === 'node_check_critical' ? 'critical' : severity, cause || text);
   }
   return new Map([...all].map(([name, troubles]) => [name, worst(troubles)]));
+}
+
+/**
+ * @param {import('./problems.js').Finding[]} findings
+ * @returns {Map<string, Trouble>} the worst trouble of each agent itself, without any health check
+ */
+export function agentTroublesOf(findings) {
+  return troublesOf([], findings.filter(({ kind }) => kind !== 'node_check_critical'));
 }
 
 /**

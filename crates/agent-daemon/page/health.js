@@ -4,7 +4,7 @@
 
 import { getWithin } from './api.js';
 import { loadCatalogue } from './catalogue.js';
-import { troublesOf } from './condition.js';
+import { agentTroublesOf, troublesOf } from './condition.js';
 import { councilPause, loadCouncil } from './council.js';
 import { Poller } from './poller.js';
 import { problemsOf } from './problems.js';
@@ -53,6 +53,11 @@ export class Health {
   /** @returns {?boolean} null until the agent has sent its status */
   get hasCouncil() {
     return this.#model.status === null ? null : this.#model.status.voters.length > 0;
+  }
+
+  /** @returns {?Map<string, import('./condition.js').Trouble>} null while the findings are unknown */
+  get agentTroubles() {
+    return this.#self.value && agentTroublesOf(this.#self.value.findings ?? []);
   }
 
   /**

@@ -77,7 +77,7 @@ export class LocksView {
     byId('council').hidden = council === null;
     if (council === null) return;
     setText(byId('council-state'), council.leader === null ? 'quorum lost' : `updated every ${Math.round(councilPause(council) / 1000)} s`);
-    showChildren(byId('voters'), voterItems(council, this.#model.members));
+    showChildren(byId('voters'), voterItems(council, this.#model.members, this.#health.agentTroubles));
   }
 
   #renderJobs() {

@@ -119,7 +119,7 @@ function membersSummary({ members, counts }) {
  * @param {Model} model
  * @returns {HTMLElement[]}
  */
-function quorumSummary({ hasCouncil, council: { value: council, failure } }, { members }) {
+function quorumSummary({ hasCouncil, agentTroubles, council: { value: council, failure } }, { members }) {
   if (hasCouncil === false) return [figure('No council'), note('Only locks, leader election and jobs need the council, mingle\'s Raft group. To bootstrap it, run:'), command('mingle council init NAME NAME NAME')];
   if (council === null) return unknown(failure);
   const total = council.voters.length;
@@ -132,7 +132,7 @@ function quorumSummary({ hasCouncil, council: { value: council, failure } }, { m
     isLost ? figure('Quorum lost') : figure(`${voting} of ${total}`, `${total === 1 ? 'voter' : 'voters'} voting`),
     statusBar([[isLost ? 'warning' : 'healthy', voting], ['critical', total - voting]]),
     note(isLost ? `Locks need a leader and ${needed} of ${counted(total, 'voter')}` : tolerance),
-    element('ul', { class: 'lines' }, ...voterItems(council, members)),
+    element('ul', { class: 'lines' }, ...voterItems(council, members, agentTroubles)),
   ];
 }
 
