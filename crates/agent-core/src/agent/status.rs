@@ -58,6 +58,9 @@ impl Agent {
         let mut view = self.describe().await;
         if let Some(all) = view.findings.as_mut().filter(|_| grant.is_limited()) {
             for finding in all.iter_mut() {
+                if !["member", "council"].contains(&finding.subject.kind.as_str()) {
+                    finding.subject.names.clear();
+                }
                 finding.cause = format!("The agent has a problem of the kind {}.", finding.kind);
                 finding.fix = "A token without prefixes shows the details.".to_owned();
                 finding.text = format!("{} {}", finding.cause, finding.fix);

@@ -13,6 +13,8 @@ use crate::settings::endpoint::ListenAddress;
 use crate::settings::plan::Plan;
 
 const RETRY: Duration = Duration::from_secs(1);
+/// The time in which a live member responds to a ping.
+const INQUIRY: Duration = Duration::from_secs(5);
 
 /// Checks that the addresses are free, and that a seed accepts the keys and the name.
 pub(super) fn check(plan: &Plan, keys: Keyring, timeout: Duration) -> Result<(), Failure> {
@@ -27,12 +29,24 @@ pub(super) fn check(plan: &Plan, keys: Keyring, timeout: Duration) -> Result<(),
             return Ok(());
         }
         join(node, &plan.retry_join, timeout).await?;
-        match node.leave().await {
-            Err(mingle::LeaveError::Request(RequestError::NameHeld { at })) => Err(taken(node, at)),
-            // The agent takes over the name in any case.
-            _ => Ok(()),
-        }
+        check_name(node).await?;
+        // The agent returns under this name in any case.
+        let _ = node.leave().await;
+        Ok(())
     })
+}
+
+/// A node that finds its name at another address first pings that address, which counts as an inquiry.
+async fn check_name(node: &Cluster) -> Result<(), Failure> {
+    let (start, stats) = (Instant::now(), node.stats().await);
+    let is_in_doubt = stats.get("inquiries").is_some_and(|count| count > 0);
+    loop {
+        match node.conflicting_node() {
+            Some(at) => return Err(taken(node, at)),
+            None if !is_in_doubt || start.elapsed() >= INQUIRY => return Ok(()),
+            None => tokio::time::sleep(Duration::from_millis(20)).await,
+        }
+    }
 }
 
 /// Returns the address that an agent with these settings advertises. That agent may be running.
