@@ -11,8 +11,8 @@ shows() {
     eval "$1"
     false
 }
-ann() { setpriv --reuid ann --regid ann --init-groups env HOME=/home/ann "$@"; }
-useradd --create-home ann
+ann() { setpriv --reuid ann --regid ann --init-groups env HOME=/ann "$@"; }
+useradd --create-home --home-dir /ann ann
 ip link add lan type veth peer name other
 ip address add 10.0.0.1/24 dev lan
 ip link set lan up
@@ -29,12 +29,12 @@ shows 'ann mingle members' 'run the command as root'
 shows 'script --quiet --command "mingle init" /dev/null' '^  mingle init mingle1_'
 
 # The token file stays usable after an edit by root, and the audit log reaches the journal.
-(umask 077 && mingle keygen > /home/ann/token && chown ann /home/ann/token)
-echo "write $(cat /home/ann/token) name=shop kv=default/shop/" >> /var/lib/mingle/tokens
+(umask 077 && mingle keygen > /ann/token && chown ann /ann/token)
+echo "write $(cat /ann/token) name=shop kv=default/shop/" >> /var/lib/mingle/tokens
 sed -i s/name=shop/name=cart/ /var/lib/mingle/tokens
 systemctl reload mingle
-shows 'ann mingle kv put shop/a 1 --http-token-file /home/ann/token && echo written' written
-shows 'ann mingle kv put other 1 --http-token-file /home/ann/token' 'token cart may not'
+shows 'ann mingle kv put shop/a 1 --http-token-file /ann/token && echo written' written
+shows 'ann mingle kv put other 1 --http-token-file /ann/token' 'token cart may not'
 shows 'journalctl --unit mingle' 'change token="cart".*resource="default/shop/a" result="ok"'
 
 # Other units get a token of their own, as in docs/operating/systemd-recipes.md.
@@ -53,10 +53,10 @@ mingle invite | ann mingle init - --user --name b --bind 10.0.0.1:7947 --http 12
 systemctl disable --now mingle
 mingle init --name a | grep already
 systemctl is-enabled mingle
-systemd-run --uid ann --unit b mingle agent --config /home/ann/.config/mingle/mingle.toml
+systemd-run --uid ann --unit b mingle agent --config /ann/.config/mingle/mingle.toml
 shows 'ann mingle kv get shop/a' '^1$'
 # Under "sudo -E", root must not follow another user's file.
-HOME=/home/ann mingle info | grep '^name  *a$'
+HOME=/ann mingle info | grep '^name  *a$'
 
 dpkg --purge mingle
 test ! -e /etc/mingle
