@@ -26,6 +26,7 @@ systemctl is-enabled mingle
 mingle members | grep '^a  *10.0.0.1:7946  *alive'
 mingle doctor
 shows 'ann mingle members' 'run the command as root'
+shows 'ann mingle invite' 'run the command as root'
 shows 'script --quiet --command "mingle init" /dev/null' '^  mingle init mingle1_'
 
 # The token file stays usable after an edit by root, and the audit log reaches the journal.
@@ -42,9 +43,9 @@ eval "$(awk '/^## /{ on = /mingle init/ } /^```/{ code = /sh/; next } on && code
 mingle council init a
 install -D /dev/stdin /etc/mingle/jobs/report <<< $'#!/bin/sh\nmingle kv put report done'
 cp /usr/share/mingle/mingle-job@.service /etc/systemd/system
-systemctl start --wait mingle-job@report
+systemctl start mingle-job@report
+shows 'mingle council status' '^report .*succeeded'
 test "$(mingle kv get report)" = done
-mingle council forget report
 rm -r /etc/mingle/{jobs,token} /etc/systemd/system/mingle-*
 
 # The service can replace its keyring, and a repeated command starts a stopped service.

@@ -138,13 +138,7 @@ impl Plan {
         let mut warnings = Vec::from_iter(args.timing.warning(args.profile.config()));
         let (keyring, key_source) = keys::of_agent(args, &mut warnings)?;
         let http = args.http.http.as_deref().map(str::parse).transpose()?;
-        let access = Access::new(&args.http, http.as_ref().unwrap_or(&default_http()))?;
-        if let Some(consul) = args.services.consul_api {
-            access.check_exposure(&args.http, "--consul-api", &ListenAddress::Address(consul))?;
-        }
-        args.serf.check_exposure(&access)?;
-        warnings.extend(open_ports(args, &access));
-        warnings.extend(access.unknown_stores(&args.stores));
+        let access = access(args, http.as_ref(), &mut warnings)?;
         let socket = args.http.http_socket.as_deref().map(ListenAddress::socket).transpose()?;
         warnings.extend(args.serf.warning(bind.is_none_or(|it| it.ip.is_loopback())));
         let advertised = advertised(args)?;
@@ -288,6 +282,22 @@ fn check_seed(
         Some(found) => Ok(found.map(drop)?),
         None => text.parse::<JoinAddress>()?.check(port),
     }
+}
+
+/// Reads the rules for requests, and checks them against each port.
+fn access(
+    args: &AgentArgs,
+    http: Option<&ListenAddress>,
+    warnings: &mut Vec<String>,
+) -> Result<Access, Failure> {
+    let access = Access::new(&args.http, http.unwrap_or(&default_http()))?;
+    if let Some(consul) = args.services.consul_api {
+        access.check_exposure(&args.http, "--consul-api", &ListenAddress::Address(consul))?;
+    }
+    args.serf.check_exposure(&access)?;
+    warnings.extend(open_ports(args, &access));
+    warnings.extend(access.unknown_stores(&args.stores));
+    Ok(access)
 }
 
 /// Warns of each port that lets every user of the machine around the protection of another one.

@@ -16,7 +16,7 @@ use crate::settings::timing::time;
 #[command(after_help = "\
 Examples:
   mingle init
-  mingle init --invitation-file invitation.txt --metrics :9374
+  mingle init --invitation-file invitation.txt --metrics 0.0.0.0
   mingle init - < invitation.txt")]
 pub struct InitArgs {
     /// Invitation from `mingle invite`, or - to read it from stdin
@@ -43,7 +43,7 @@ pub struct InitArgs {
     /// Serve applications and the web UI on this loopback address [default: 127.0.0.1:7374]
     #[arg(long, value_name = "ADDR")]
     pub http: Option<String>,
-    /// Serve metrics without a token on this address, such as :9374
+    /// Serve metrics without a token on this address, such as 0.0.0.0:9374
     #[arg(long, value_name = "ADDR", value_parser = metrics_address)]
     pub metrics: Option<SocketAddr>,
     /// Cipher of a new cluster; use aes-gcm to include Serf agents [default: xchacha20-poly1305]

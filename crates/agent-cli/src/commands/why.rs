@@ -27,7 +27,8 @@ pub fn why(args: &WhyArgs) -> Result<(), Failure> {
         return print(service()?);
     }
     let view: WhyView = match client.get(&format!("/v1/members/{}/why", encode(&name))) {
-        Err(unknown @ Failure::Refused { status: 404, .. }) => {
+        // A limited token can only ask about services.
+        Err(unknown @ Failure::Refused { status: 403 | 404, .. }) => {
             return print(service().or(Err(unknown))?);
         }
         view => view?,

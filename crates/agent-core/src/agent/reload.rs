@@ -159,14 +159,7 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
     if takes_keys {
         changing.key_source = plan.key_source.clone();
     }
-    let secrets = agent.access.differences(&plan.access).into_iter().map(new_content);
-    changes.extend(secrets.map(|change| SettingChange { applied: keeps_place, ..change }));
-    if keeps_place {
-        for text in plan.access.unknown_stores(&plan.stores) {
-            warn!(target: TARGET, "{text}");
-        }
-        agent.access.replace_secrets(&plan.access);
-    }
+    changes.extend(change_secrets(agent, &plan, keeps_place));
     set_level(args.log_level);
     for change in &mut changes {
         change.applied |= match change.setting.as_str() {
@@ -227,6 +220,18 @@ async fn change_services(
         let _ = agent.cluster.set_tags(tags).await;
     }
     result
+}
+
+/// Lists the changes of the API's tokens and certificate, and makes them if they may apply.
+fn change_secrets(agent: &Agent, plan: &Plan, applied: bool) -> Vec<SettingChange> {
+    let changes = agent.access.differences(&plan.access).into_iter().map(new_content);
+    if applied {
+        for text in plan.access.unknown_stores(&plan.stores) {
+            warn!(target: TARGET, "{text}");
+        }
+        agent.access.replace_secrets(&plan.access);
+    }
+    changes.map(|change| SettingChange { applied, ..change }).collect()
 }
 
 /// Describes the change of a file without showing its content, which may be a secret.

@@ -42,11 +42,11 @@ pub(super) async fn status(
 async fn visible_status(agent: &Agent, grant: Arc<Grant>) -> Result<Response, Error> {
     let (mut view, next) = council::status(&agent.cluster, &agent.council).await?;
     view.runs.retain(|run| grant.sees(Resource::Lock, &run.name));
+    view.held.retain(|held| grant.sees(Resource::Lock, &held.name));
     let visible = move |mut page: Vec<HeldView>| {
         page.retain(|held| grant.sees(Resource::Lock, &held.name));
         page
     };
-    view.held = visible(view.held);
     Ok(if next.is_some() {
         in_pages(view, council::pages(next).map_ok(visible))
     } else {

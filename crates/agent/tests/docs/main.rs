@@ -57,12 +57,12 @@ const BY_HAND: &[(&str, &str, &str)] = &[
     ),
     (
         "docs/operating/production.md",
-        "mingle init --zone rack-1 --metrics :9374",
+        "mingle init --zone rack-1 --metrics 0.0.0.0",
         "needs systemd; `cargo xtask package` runs it in a booted system",
     ),
     (
         "docs/operating/production.md",
-        "mingle init INVITATION --zone rack-2 --metrics :9374",
+        "mingle init INVITATION --zone rack-2 --metrics 0.0.0.0",
         "needs systemd; `cargo xtask package` runs it in a booted system",
     ),
     ("docs/operating/why.md", "mingle why c", "the agent that suspects first is random"),

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 use mingle::Keyring;
@@ -80,13 +80,7 @@ pub fn init(args: &InitArgs) -> Result<(), Failure> {
 pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
     let file = match &args.config {
         Some(file) => file.clone(),
-        None => Layout::find()?.map(|(layout, _)| layout.config_file()).ok_or_else(|| {
-            Failure::Invalid(
-                "\"mingle init\" has not set up this machine; run it, or name the agent's \
-                 configuration file with --config"
-                    .to_owned(),
-            )
-        })?,
+        None => own_config()?,
     };
     let (settings, plan) = load(&file)?;
     let invitation = current(&settings, &plan)?;
@@ -100,6 +94,18 @@ pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
         );
     }
     output::print(&(invitation.text() + "\n"))
+}
+
+fn own_config() -> Result<PathBuf, Failure> {
+    let sentence = match Layout::find()? {
+        Some((layout, contact)) if contact.is_permitted() => return Ok(layout.config_file()),
+        Some(_) => "this user may not read the agent's keys; run the command as root",
+        None => {
+            "\"mingle init\" has not set up this machine; run it, or name the agent's configuration \
+             file with --config"
+        }
+    };
+    Err(Failure::Invalid(sentence.to_owned()))
 }
 
 /// Tells the user something on stderr, which is not part of the result.
@@ -150,7 +156,7 @@ fn chosen(args: &InitArgs, invitation: Option<&Invitation>) -> Result<Entries, F
     Ok(entries)
 }
 
-fn word(choice: impl ValueEnum) -> String {
+fn word(choice: impl ValueEnum + Copy) -> String {
     choice.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 

@@ -134,6 +134,7 @@ fn the_commands_work_within_the_prefixes_and_name_them_otherwise() {
         "services add shop-api:80,ttl=1h",
         "services drain shop-api",
         "services db",
+        "why db",
         "event shop-deploy",
         "kv export --prefix shop/ backup",
         "kv import --prefix shop/ --delete backup",
