@@ -74,7 +74,7 @@ const ALLOWED: [(&str, &[&str]); 25] = [
     ),
     (BASE, &["mingle", "mingle-store", "mingle-council", "mingle-services"]),
     // The commands are a client of the HTTP interface, so they must not use the core.
-    (CLI, &["mingle", "mingle-store", "mingle-council", "mingle-services", BASE]),
+    (CLI, &["mingle", "mingle-wire", "mingle-store", "mingle-council", "mingle-services", BASE]),
     // A test prints the core's answer as a command does.
     (CORE, &["mingle", "mingle-store", "mingle-council", "mingle-services", BASE, CLI]),
     (DAEMON, &["mingle", "mingle-store", "mingle-council", "mingle-services", BASE, CORE]),

@@ -150,6 +150,8 @@ fn a_bad_invitation_leaves_nothing_behind() {
     a.ask("keys rotate");
     assert!(b.refuses(&mut b.init(&[&old]), 2).contains("before a key rotation"));
     let new = a.ask("invite");
+    let http = b.addresses[1].to_string();
+    assert!(b.refuses(&mut b.init(&[&new, "--metrics", &http]), 1).contains("--metrics"));
     let taken = TcpListener::bind(b.addresses[1]).unwrap();
     assert!(b.refuses(&mut b.init(&[&new]), 1).contains("--http"));
     drop((taken, agent));
@@ -157,17 +159,24 @@ fn a_bad_invitation_leaves_nothing_behind() {
     let _agent = a.start();
     fs::write(a.path("invitation"), new).unwrap();
     fine(b.init(&["--invitation-file"]).arg(a.path("invitation")));
+    assert_eq!(a.ask("members").lines().count(), 2, "only an agent joins");
 }
 
 #[test]
-fn the_name_of_a_live_member_that_is_no_seed_is_rejected() {
+fn the_name_of_a_live_member_is_rejected_and_a_dead_one_stays_dead() {
     let ((a, _a), b, twin) = (Machine::first(&[]), Machine::new("b"), Machine::new("b"));
     let invitation = a.ask("invite");
     fine(&mut b.init(&[&invitation]));
-    let _b = b.start();
+    let agent = b.start();
     wait("b is alive", || a.ask("members").matches(" alive ").count() == 2);
     assert!(twin.refuses(&mut twin.init(&[&invitation]), 2).contains("--name"));
-    assert_eq!(a.ask("members").matches(" alive ").count(), 2);
+    let invitation: serde_json::Value = serde_json::from_str(&a.ask("invite --json")).unwrap();
+    assert_eq!(invitation["seeds"], serde_json::json!([a.addresses[0], b.addresses[0]]));
+    drop(agent);
+    wait("b is dead", || a.ask("members").contains(" dead "));
+    let printed = fine(&mut twin.init(&[invitation["invitation"].as_str().unwrap()]));
+    assert!(printed.contains("will replace the dead member"), "{printed}");
+    assert!(a.ask("members --state dead").contains(&b.addresses[0].to_string()));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod files;
 mod invitation;
+mod peek;
 mod service;
 mod trial;
 
@@ -28,8 +29,8 @@ use crate::settings::local::{self, Layout};
 use crate::settings::plan::Plan;
 use crate::settings::setup::{InitArgs, InviteArgs};
 
-/// The most seeds in an invitation. Each machine adds itself to those that it got.
-const MAX_SEEDS: usize = 5;
+/// The most seeds in an invitation. They become the `retry_join` of the new machine.
+const MAX_SEEDS: usize = 3;
 
 /// Settings by their names in a configuration file.
 type Entries = Vec<(&'static str, Vec<String>)>;
@@ -59,8 +60,8 @@ pub fn init(args: &InitArgs) -> Result<(), Failure> {
             "token_file": layout.token_file(),
         })));
     }
-    let mut text = report(&layout, &plan, is_new);
-    if invitation.is_none() {
+    let mut text = report(&layout, &plan, is_new, invitation.is_some());
+    if invitation.is_none() && plan.transport.is_udp() {
         // The output of cloud-init and other tools ends up in logs.
         let shown = io::stdout().is_terminal().then(|| current(&settings, &plan).ok()).flatten();
         let _ = match shown {
@@ -188,7 +189,7 @@ fn create(
         let name = shown(&layout.socket);
         Failure::Invalid(format!("{name} is too long for a socket; set a shorter XDG_STATE_HOME"))
     })?;
-    trial::check(&plan, keys.clone(), args.timeout)?;
+    trial::check(&plan, &keys, args.timeout)?;
     if args.name.is_none() {
         // The name must survive a change of the hostname, because voters are known by it.
         entries.insert(0, ("name", vec![plan.name]));
@@ -229,9 +230,10 @@ fn check_repeated(
     let own = plan.keyring.as_ref().map(encode_keys).unwrap_or_default();
     if invitation.is_some_and(|it| !it.keys.iter().any(|key| own.contains(key))) {
         return Err(Failure::Invalid(format!(
-            "this machine is already set up with other keys, so nothing was changed; the invitation \
-             is outdated, or for another cluster. To start over, stop the agent, and remove {file} \
-             and the files in {}",
+            "this machine is already set up with other keys, so nothing was changed; if it has missed \
+             a key rotation, copy {} from a member, and to start over, stop the agent and remove \
+             {file} and {}",
+            shown(&layout.keyring_file()),
             shown(&layout.state)
         )));
     }
@@ -254,13 +256,14 @@ fn current(settings: &Settings, plan: &Plan) -> Result<Invitation, Failure> {
     };
     if !plan.transport.is_udp() {
         return Err(Failure::Invalid(format!(
-            "an invitation cannot set up the transport {}; copy the configuration and the keyring \
-             file to the new machine instead",
+            "an invitation cannot set up the transport {}; see \"Add a machine to a TLS \
+             cluster\" in docs/operating/init.md",
             plan.transport.as_str()
         )));
     }
-    let (own, mut known) = (trial::address(plan, keys.clone())?.to_string(), BTreeSet::new());
-    let seeds = [&own].into_iter().chain(&plan.retry_join).chain(&plan.join);
+    let live = Vec::from_iter(trial::addresses(plan, keys)?.iter().map(ToString::to_string));
+    let mut known = BTreeSet::new();
+    let seeds = live.iter().chain(&plan.retry_join).chain(&plan.join);
     let texts = settings.texts();
     Ok(Invitation {
         seeds: seeds.filter(|seed| known.insert(*seed)).take(MAX_SEEDS).cloned().collect(),
@@ -271,12 +274,20 @@ fn current(settings: &Settings, plan: &Plan) -> Result<Invitation, Failure> {
     })
 }
 
-fn report(layout: &Layout, plan: &Plan, is_new: bool) -> String {
+fn report(layout: &Layout, plan: &Plan, is_new: bool, is_invited: bool) -> String {
     let (name, config) = (escape(&plan.name), shown(&layout.config_file()));
-    let mut text = format!("{name} is {}set up\n", if is_new { "" } else { "already " });
+    let mut text = match (is_new, is_invited) {
+        (true, true) => format!("{name} is set up as a member of the inviting cluster\n"),
+        (true, false) => format!("{name} is set up as the first member of a new cluster\n"),
+        (false, _) => format!("{name} is already set up\n"),
+    };
     let _ = writeln!(text, "  settings  {config}");
     let _ = writeln!(text, "  state     {}", shown(&layout.state));
     let _ = writeln!(text, "  tokens    {}", shown(&layout.token_file()));
+    if let Some(address) = plan.metrics {
+        let reach = if address.ip().is_loopback() { " (this machine only)" } else { "" };
+        let _ = writeln!(text, "  metrics   {address}{reach}");
+    }
     let _ = if layout.is_system {
         writeln!(text, "The service mingle is running, and starts at boot.")
     } else {

@@ -1,82 +1,83 @@
-//! Tries new settings with a short-lived node, before any file exists.
+//! Tries settings against the machine and the cluster, before any file exists.
 
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
-use mingle::{
-    Advertise, Builder, Cluster, JoinError, JoinReport, Keyring, RequestError, StartError,
-};
+use mingle::{BindAddress, Cluster, JoinAddress, Keyring, StartError, State};
 
+use super::peek::{Listed, Miss, Peeker, any_port};
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::endpoint::ListenAddress;
 use crate::settings::plan::Plan;
 
 const RETRY: Duration = Duration::from_secs(1);
-/// The time in which a live member responds to a ping.
-const INQUIRY: Duration = Duration::from_secs(5);
+/// The time for one member, so that a silent one does not hide the others.
+const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Checks that the addresses are free, and that a seed accepts the keys and the name.
-pub(super) fn check(plan: &Plan, keys: Keyring, timeout: Duration) -> Result<(), Failure> {
+/// Checks that the addresses are free, that a seed accepts the keys, and that the name is unused.
+pub(super) fn check(plan: &Plan, keys: &Keyring, timeout: Duration) -> Result<(), Failure> {
+    plan.builder().keyring(keys.clone()).validate().map_err(failure)?;
     let http = if let ListenAddress::Address(address) = plan.http() { Some(address) } else { None };
-    for (flag, address) in [("--http", http), ("--metrics", plan.metrics)] {
-        if let Some((address, Err(error))) = address.map(|it| (it, TcpListener::bind(it))) {
-            return Err(unusable(flag, address, &output::reason(&error)));
-        }
-    }
-    with_node(plan.builder().keyring(keys), async |node| {
+    let listen = |(flag, address): (_, Option<SocketAddr>)| {
+        let (address, bound) = (address?, TcpListener::bind(address?));
+        Some(bound.map_err(|error| unusable(flag, address, &output::reason(&error))))
+    };
+    // They stay open, so that they also conflict with each other.
+    let listeners = [("--http", http), ("--metrics", plan.metrics)].into_iter().filter_map(listen);
+    let _listeners = listeners.collect::<Result<Vec<_>, _>>()?;
+    block_on(async {
+        let own = address(plan, plan.bind(), keys).await?;
         if plan.retry_join.is_empty() {
             return Ok(());
         }
-        join(node, &plan.retry_join, timeout).await?;
-        check_name(node).await?;
-        // The agent returns under this name in any case.
-        let _ = node.leave().await;
-        Ok(())
+        let members = ask_seeds(&Peeker::new(plan, keys.clone()).await?, plan, timeout).await?;
+        let other = members.iter().find(|it| it.name == plan.name && it.address != own);
+        check_name(other.filter(|member| member.state != State::Left))
     })
 }
 
-/// A node that finds its name at another address first pings that address, which counts as an inquiry.
-async fn check_name(node: &Cluster) -> Result<(), Failure> {
-    let (start, stats) = (Instant::now(), node.stats().await);
-    let is_in_doubt = stats.get("inquiries").is_some_and(|count| count > 0);
-    loop {
-        match node.conflicting_node() {
-            Some(at) => return Err(taken(node, at)),
-            None if !is_in_doubt || start.elapsed() >= INQUIRY => return Ok(()),
-            None => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
+/// Returns the agent's own address, and then those of the live permanent members if the agent runs.
+pub(super) fn addresses(plan: &Plan, keys: &Keyring) -> Result<Vec<SocketAddr>, Failure> {
+    block_on(async {
+        let (bind, mut own) = (plan.bind(), address(plan, any_port(plan), keys).await?);
+        own.set_port(plan.advertise.and_then(|it| it.port).unwrap_or(bind.port));
+        // Behind NAT, the machine may not reach its advertised address.
+        let ip = match bind.ip {
+            ip if !ip.is_unspecified() => ip,
+            ip if ip.is_ipv4() => std::net::Ipv4Addr::LOCALHOST.into(),
+            _ => std::net::Ipv6Addr::LOCALHOST.into(),
+        };
+        let peeker = Peeker::new(plan, keys.clone()).await?;
+        let mut members = ask(&peeker, SocketAddr::new(ip, bind.port)).await.unwrap_or_default();
+        members.retain(|member| member.state == State::Alive && !member.is_ephemeral);
+        members.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok([own].into_iter().chain(members.iter().map(|member| member.address)).collect())
+    })
 }
 
-/// Returns the address that an agent with these settings advertises. That agent may be running.
-pub(super) fn address(plan: &Plan, keys: Keyring) -> Result<SocketAddr, Failure> {
-    let mut bind = plan.bind();
-    let port = std::mem::take(&mut bind.port);
-    if let Some(Advertise { ip, port: given, .. }) = plan.advertise {
-        return Ok(SocketAddr::new(ip, given.unwrap_or(port)));
-    }
-    let builder = Cluster::builder(&plan.name).bind(bind).keyring(keys);
-    with_node(builder, async |node| Ok(SocketAddr::new(node.local().address().ip(), port)))
-}
-
-fn with_node<T>(
-    builder: Builder,
-    work: impl AsyncFnOnce(&Cluster) -> Result<T, Failure>,
-) -> Result<T, Failure> {
+fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime =
-        runtime.map_err(|error| Failure::Failed(format!("can't start the runtime: {error}")))?;
-    runtime.block_on(async {
-        let node = builder.start().await.map_err(|error| match error {
-            StartError::AddressInUse { address } => unusable("--bind", address, "address in use"),
-            error if error.is_transient() => Failure::Failed(error.to_string()),
-            error => Failure::Invalid(error.to_string()),
-        })?;
-        let result = work(&node).await;
-        node.stop().await;
-        result
-    })
+    let failed = |error| Failure::Failed(format!("can't start the runtime: {error}"));
+    runtime.map_err(failed)?.block_on(work)
+}
+
+/// Starts a node without seeds for a moment, and returns the address that it advertises.
+async fn address(plan: &Plan, bind: BindAddress, keys: &Keyring) -> Result<SocketAddr, Failure> {
+    let builder = Cluster::builder(&plan.name).bind(bind).keyring(keys.clone());
+    let builder = plan.advertise.into_iter().fold(builder, mingle::Builder::advertise);
+    let node = builder.start().await.map_err(failure)?;
+    let address = node.local().address();
+    node.stop().await;
+    Ok(address)
+}
+
+fn failure(error: StartError) -> Failure {
+    match error {
+        StartError::AddressInUse { address } => unusable("--bind", address, "address in use"),
+        error if error.is_transient() => Failure::Failed(error.to_string()),
+        error => Failure::Invalid(error.to_string()),
+    }
 }
 
 fn unusable(flag: &str, address: SocketAddr, reason: &str) -> Failure {
@@ -86,61 +87,62 @@ fn unusable(flag: &str, address: SocketAddr, reason: &str) -> Failure {
     ))
 }
 
-fn taken(node: &Cluster, at: SocketAddr) -> Failure {
-    Failure::Invalid(format!(
-        "the member at {at} is already named {:?}; choose another name with --name",
-        node.name()
-    ))
+fn check_name(other: Option<&Listed>) -> Result<(), Failure> {
+    let Some(Listed { name, address, state, .. }) = other else { return Ok(()) };
+    if state.is_live() {
+        return Err(Failure::Invalid(format!(
+            "the member at {address} is already named {name:?}; choose another name with --name"
+        )));
+    }
+    output::warn(&format!("this machine will replace the dead member {name:?} at {address}"));
+    Ok(())
 }
 
-async fn join(node: &Cluster, seeds: &[String], timeout: Duration) -> Result<(), Failure> {
-    let (start, names) = (Instant::now(), output::escape(&seeds.join(", ")));
-    let mut has_noted = false;
+async fn ask(peeker: &Peeker, at: SocketAddr) -> Result<Vec<Listed>, Miss> {
+    let asking = tokio::time::timeout(PATIENCE, peeker.members(at)).await;
+    asking.unwrap_or_else(|_| Err(Miss::Unreachable("no response".to_owned())))
+}
+
+/// Returns the member list of the first seed that accepts the keys.
+async fn ask_seeds(
+    peeker: &Peeker,
+    plan: &Plan,
+    timeout: Duration,
+) -> Result<Vec<Listed>, Failure> {
+    let (start, names) = (Instant::now(), output::escape(&plan.retry_join.join(", ")));
+    let (mut has_noted, mut has_rejected) = (false, false);
     loop {
-        let left = timeout.saturating_sub(start.elapsed()).max(RETRY);
-        let joining = tokio::time::timeout(left, node.join(seeds)).await;
-        let reason = match joining {
-            Ok(report) if report.succeeded() => return Ok(()),
-            Ok(report) => temporary_reason(node, &report)?,
-            Err(_) => "no response".to_owned(),
-        };
-        if start.elapsed() + RETRY >= timeout {
-            return Err(Failure::Failed(format!(
-                "no seed of the invitation ({names}) responds, so nothing was set up: {reason}; if \
-                 those machines are gone, get a new invitation with \"mingle invite\""
+        let (mut rejecting, mut reason) = (None, String::new());
+        for seed in &plan.retry_join {
+            let found = async { seed.parse::<JoinAddress>()?.resolve(plan.bind().port).await };
+            for at in
+                found.await.inspect_err(|error| reason = error.to_string()).unwrap_or_default()
+            {
+                match ask(peeker, at).await {
+                    Ok(members) => return Ok(members),
+                    Err(Miss::Rejected) => rejecting = Some(at),
+                    Err(Miss::Unreachable(why)) => reason = why,
+                }
+            }
+        }
+        // An agent that is stopping closes its streams too, so one rejection proves nothing.
+        if let Some(seed) = rejecting.filter(|_| has_rejected) {
+            return Err(Failure::Invalid(format!(
+                "{seed} rejects the invitation, which is probably from before a key rotation, so \
+                 nothing was set up; get a new one with \"mingle invite\" on a member"
             )));
         }
-        if !std::mem::replace(&mut has_noted, true) {
+        has_rejected = rejecting.is_some();
+        if !has_rejected && start.elapsed() + RETRY >= timeout {
+            return Err(Failure::Failed(format!(
+                "no seed of the invitation ({names}) responds, so nothing was set up: {}; check \
+                 that their agents run and that the firewall allows TCP, or get a new invitation",
+                output::printable(&reason)
+            )));
+        }
+        if !has_rejected && !std::mem::replace(&mut has_noted, true) {
             super::note(&format!("waiting up to {timeout:?} for {names}"));
         }
         tokio::time::sleep(RETRY).await;
     }
-}
-
-/// Fails if a seed has rejected the node, because a retry would not help.
-fn temporary_reason(node: &Cluster, report: &JoinReport) -> Result<String, Failure> {
-    let mut reason = String::new();
-    for target in &report.targets {
-        if let Err(error) = &target.result {
-            reason = error.to_string();
-        }
-        for attempt in target.result.iter().flatten() {
-            let (seed, Err(error)) = (attempt.address, &attempt.result) else { continue };
-            match error {
-                JoinError::Request(RequestError::Namesake { to, .. }) => {
-                    return Err(taken(node, *to));
-                }
-                JoinError::Unanswered | JoinError::Refused { .. } | JoinError::Remote { .. } => {
-                    return Err(Failure::Invalid(format!(
-                        "{seed} rejects the invitation, which is probably from before a key \
-                         rotation, so nothing was set up; get a new one with \"mingle invite\" on a \
-                         member ({})",
-                        output::printable(&error.to_string())
-                    )));
-                }
-                _ => reason = error.to_string(),
-            }
-        }
-    }
-    Ok(output::printable(&reason))
 }
