@@ -440,6 +440,9 @@ pub struct KeyView {
 pub struct ReloadAnswer {
     /// The settings that differ from those that the agent used until now.
     pub changes: Vec<SettingChange>,
+    /// Probable mistakes in the token file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A setting that has changed.

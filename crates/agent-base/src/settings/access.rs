@@ -193,20 +193,11 @@ impl Access {
         self.grant_of(given).is_some_and(|now| now.covers(first))
     }
 
-    /// Warns of each key prefix whose first part is not a store, because it would allow nothing.
-    pub fn unknown_stores(&self, stores: &StoreArgs) -> Vec<String> {
+    /// Returns warnings about probable mistakes in the token file.
+    pub fn warnings(&self, stores: &StoreArgs) -> Vec<String> {
         let exists = |name: &str| name == DEFAULT_STORE || stores.store.iter().any(|it| it == name);
         let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
-        let grants = secrets.tokens.iter().flat_map(Tokens::grants);
-        let warning = |grant: &Arc<Grant>| {
-            let store = grant.stores().find(|store| !exists(store))?;
-            Some(format!(
-                "the token {} is limited to the store {store:?}, which this agent lacks; begin a \
-                 key prefix with its store, as in kv=default/PREFIX",
-                grant.name
-            ))
-        };
-        grants.filter_map(warning).collect()
+        secrets.tokens.as_ref().map(|tokens| tokens.warnings(exists)).unwrap_or_default()
     }
 
     /// Returns `true` if a `Host`, with or without a port, belongs to this agent. Any other name may be

@@ -296,7 +296,7 @@ fn access(
     }
     args.serf.check_exposure(&access)?;
     warnings.extend(open_ports(args, &access));
-    warnings.extend(access.unknown_stores(&args.stores));
+    warnings.extend(access.warnings(&args.stores));
     Ok(access)
 }
 

@@ -89,6 +89,10 @@ impl Tokens {
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let content = secret("token", path)?;
         Self::parse(text("token", path, &content)?).map_err(|problem| {
+            // The general format would hide the problem with a name or a prefix.
+            if !problem.contains("token") {
+                return Failure::Invalid(format!("in the token file {}, {problem}", shown(path)));
+            }
             let more = format!(
                 ", or lines such as \"read TOKEN\" with the scope metrics, read, write or admin, but \
                  {problem}"
@@ -143,8 +147,21 @@ impl Tokens {
         self.0.iter().find(|(_, token)| token == given).map(|(grant, _)| Arc::clone(grant))
     }
 
-    pub(super) fn grants(&self) -> impl Iterator<Item = &Arc<Grant>> {
-        self.0.iter().map(|(grant, _)| grant)
+    /// Warns of lines that are valid, but probably do not mean what their author wants.
+    pub(super) fn warnings(&self, is_store: impl Fn(&str) -> bool) -> Vec<String> {
+        let warning = |(grant, Token(token)): &(Arc<Grant>, Token)| {
+            let problem = if token.starts_with(['"', '\'']) {
+                "has quotes, which clients must send too; remove them".to_owned()
+            } else {
+                format!(
+                    "is limited to the store {:?}, which this agent lacks; begin a key prefix with \
+                     its store, as in kv=default/PREFIX",
+                    grant.stores().find(|store| !is_store(store))?
+                )
+            };
+            Some(format!("the token {} {problem}", grant.name))
+        };
+        self.0.iter().filter_map(warning).collect()
     }
 }
 

@@ -155,6 +155,7 @@ pub fn leave(args: &LeaveArgs) -> Result<(), Failure> {
 pub fn reload(args: &ReloadArgs) -> Result<(), Failure> {
     let client = Client::new(&args.agent, TIMEOUT)?;
     let answer: ReloadAnswer = client.post("/v1/reload", serde_json::json!({}))?;
+    answer.warnings.iter().for_each(|warning| output::warn(&printable(warning)));
     let line = |change: &SettingChange| {
         let SettingChange { setting, from, to, applied } = change;
         let when = if *applied { "" } else { ", after a restart" };

@@ -172,8 +172,9 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
         };
     }
     source.remember(&changes, &texts);
-    log(&changes);
-    Ok(ReloadAnswer { changes })
+    let answer = ReloadAnswer { changes, warnings: plan.access.warnings(&plan.stores) };
+    log(&answer);
+    Ok(answer)
 }
 
 /// Applies the difference between the old and the new tags of the settings, so that other changes at
@@ -226,9 +227,6 @@ async fn change_services(
 fn change_secrets(agent: &Agent, plan: &Plan, applied: bool) -> Vec<SettingChange> {
     let changes = agent.access.differences(&plan.access).into_iter().map(new_content);
     if applied {
-        for text in plan.access.unknown_stores(&plan.stores) {
-            warn!(target: TARGET, "{text}");
-        }
         agent.access.replace_secrets(&plan.access);
     }
     changes.map(|change| SettingChange { applied, ..change }).collect()
@@ -236,7 +234,7 @@ fn change_secrets(agent: &Agent, plan: &Plan, applied: bool) -> Vec<SettingChang
 
 /// Describes the change of a file without showing its content, which may be a secret.
 fn new_content(name: &str) -> SettingChange {
-    let (from, to) = ("the current one".to_owned(), "a new one".to_owned());
+    let (from, to) = ("the old content".to_owned(), "the new content".to_owned());
     SettingChange { setting: name.to_owned(), from, to, applied: true }
 }
 
@@ -318,7 +316,10 @@ fn keyring(agent: &Agent, plan: &Plan, texts: &Texts) -> Option<(Keyring, Settin
     (new != current).then_some((new, change))
 }
 
-fn log(changes: &[SettingChange]) {
+fn log(ReloadAnswer { changes, warnings }: &ReloadAnswer) {
+    for warning in warnings {
+        warn!(target: TARGET, "{warning}");
+    }
     if changes.is_empty() {
         info!(target: TARGET, "reloaded the settings; nothing has changed");
     }

@@ -129,7 +129,7 @@ pub(super) async fn register_check(
 ) -> Answer {
     let (service, check) = consul::single_check(parse(&body)?).map_err(Error::invalid)?;
     let (offers, id) = (&consul.agent.offers, check.id.clone().unwrap_or_default());
-    caller.record.set_resource(&id);
+    caller.record.set_resource(format_args!("{}/{id}", service.as_deref().unwrap_or_default()));
     check_owner(&consul, &caller, service.as_deref())?;
     caller.check_new_check(&check)?;
     done(match service {

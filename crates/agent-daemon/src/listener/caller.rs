@@ -96,8 +96,8 @@ impl Caller {
     ) -> Result<(), Error> {
         let name = given.name.trim();
         let id = given.id.clone().unwrap_or_else(|| name.to_ascii_lowercase());
+        self.check_write(Resource::Service, name)?;
         self.record.set_resource(&id);
-        self.grant.check_write(Resource::Service, name)?;
         self.check_new_id(&id)?;
         self.check_service_id(agent, &id)?;
         given.checks.iter().flatten().try_for_each(|check| self.check_new_check(check))

@@ -247,8 +247,15 @@ fn an_application_cannot_answer_the_query_of_another_one() {
 }
 
 #[test]
-fn a_key_prefix_without_an_existing_store_is_a_warning() {
+fn a_reload_names_the_mistakes_in_a_line() {
     let host = Host::start(&[]);
-    host.limit_shop("kv=shop/");
-    assert!(host.agent.wait_for_log("which this agent lacks").contains("kv=default/PREFIX"));
+    for (limits, code, expected) in
+        [("kv=shop/", 0, "the store \"shop\", which"), ("kvs=a/", 2, "line 2 has an unknown word")]
+    {
+        write_secret(&host.folder.path().join("tokens"), &Host::tokens(limits));
+        let output = host.run("tokens", "reload");
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert!(text.contains(expected) && !text.contains("keygen"), "{text}");
+        assert_eq!(output.status.code(), Some(code));
+    }
 }
