@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle::host::runtime::sleep;
+use mingle::host::runtime::{JoinSet, sleep};
 use mingle_leases::{Command, Ticket};
 use tokio::sync::watch;
 use tracing::warn;
@@ -63,6 +63,8 @@ struct Queue {
 
 /// The most tickets. The oldest requests stay, because later ones in an outage reach no leader.
 const MAX_TICKETS: usize = 1024;
+/// The most concurrent releases. One at a time, a distant member would need minutes for its queue.
+const BATCH: usize = 32;
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Releases {
@@ -92,15 +94,29 @@ impl Releases {
     /// Never returns.
     pub(crate) async fn run(&self, node: &Arc<Node>) {
         let mut queue = self.queue.subscribe();
-        while let Ok(ticket) =
-            queue.wait_for(|it| !it.tickets.is_empty()).await.map(|it| it.tickets[0])
+        // During an outage, one release is enough to notice its end.
+        let mut width = 1;
+        while let Ok(tickets) = (queue.wait_for(|it| !it.tickets.is_empty()).await)
+            .map(|it| Vec::from_iter(it.tickets.iter().copied().take(width)))
         {
-            match apply(node, Command::Release(ticket)).await {
-                Ok(_) => self.queue.send_modify(|queue| queue.remove(ticket)),
-                Err(_) => sleep(PAUSE).await,
+            let attempts = tickets.into_iter().map(|ticket| repeat(Arc::clone(node), ticket));
+            if attempts.collect::<JoinSet<_>>().join_all().await.contains(&true) {
+                width = BATCH;
+            } else {
+                width = 1;
+                sleep(PAUSE).await;
             }
         }
     }
+}
+
+/// Tries a queued release again, and returns whether it succeeded.
+async fn repeat(node: Arc<Node>, ticket: Ticket) -> bool {
+    let is_released = apply(&node, Command::Release(ticket)).await.is_ok();
+    if is_released {
+        node.releases.queue.send_modify(|queue| queue.remove(ticket));
+    }
+    is_released
 }
 
 impl Queue {

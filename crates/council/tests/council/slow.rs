@@ -127,3 +127,35 @@ fn an_addition_ends_with_a_plain_error_if_the_new_voter_or_the_leader_vanishes()
         });
     }
 }
+
+#[test]
+fn a_distant_member_repeats_its_failed_releases_in_a_few_round_trips() {
+    for_seeds_exactly(0..2, |world| async move {
+        let hosts = founded(&world).await;
+        let tickets = hosts[3].run(async |it| {
+            let lock = |number| it.1.lock(format!("{number}")).ttl(3600 * SECOND).into_future();
+            let locks = (0..60).map(lock).collect::<JoinSet<_>>().join_all().await;
+            Vec::from_iter(locks.into_iter().map(|lock| lock.unwrap().detach()))
+        });
+        let tickets = tickets.await;
+        world.site(Uplink::new(SECOND / 2)).add(&hosts[3..]);
+        hosts[3].unplug().await;
+        // Otherwise, the releases would wait in an open connection, and arrive later.
+        hosts[3].run(async |it| it.1.lock("closes the connection").await).await.unwrap_err();
+        world.sleep(60 * SECOND).await;
+        let failures = hosts[3].run(async |it| {
+            let release = |ticket| {
+                let council = it.1.clone();
+                async move { council.release(ticket).await.unwrap_err() }
+            };
+            tickets.into_iter().map(release).collect::<JoinSet<_>>().join_all().await
+        });
+        failures.await;
+        hosts[3].plug_in().await;
+        let holders = || hosts[0].output().1.local().holders;
+        world.until("the first release arrives", || holders() < 60).await;
+        let began = world.elapsed();
+        world.until("all releases arrive", || holders() == 0).await;
+        assert!(world.elapsed() < began + 10 * SECOND, "{:?}", world.elapsed() - began);
+    });
+}
