@@ -110,13 +110,13 @@ fn the_command_that_an_ipv6_agent_prints_joins_it_from_another_machine() {
              there ip route add default dev d0
              folder=$(mktemp -d)
              mingle agent --name web-1 --bind '{bind}' --advertise fd77::1 >$folder/ready 2>/dev/null &
-             until_it 'cat '$folder'/ready' 'mingle agent.*--join'
-             line=$(grep -- --join $folder/ready); rm -r $folder
+             until_it 'cat '$folder'/ready' 'mingle agent.*--retry-join'
+             line=$(grep -- --retry-join $folder/ready); rm -r $folder
              there sh -c \"$line\" >/dev/null 2>&1 &
              until_it 'mingle members' 'web-2 .*fd77::2.* alive|web-2 .*alive.*fd77::2'
              echo \"$line\"; kill $other"
         ));
-        assert!(out.contains("--bind '[::]:7946' --join '[fd77::1]:7946'"), "{out}");
+        assert!(out.contains("--bind '[::]:7946' --retry-join '[fd77::1]:7946'"), "{out}");
     }
 }
 
