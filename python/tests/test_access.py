@@ -7,7 +7,7 @@ import pytest
 from conftest import freeze
 
 from mingle_client import Client, Refused, Unavailable, Unreachable, errors
-from mingle_client._endpoint import Endpoint
+from mingle_client._endpoint import Agents
 from mingle_client.testing import Agent, program
 
 READ, WRITE = "r" * 16, "#" + "w" * 16
@@ -68,14 +68,17 @@ def test_the_agent_of_init_is_found_and_its_token_goes_only_to_its_socket(tmp_pa
     with Agent(home, f"--config={home}/.config/mingle/mingle.toml") as agent:
         connect().kv.put("a", b"1")
         assert connect(f"unix:{home}/.local/state/mingle/http.sock").kv.get("a") == b"1"
-        with pytest.raises(errors.Unauthorized):
-            connect(agent.address).kv.get("a")
+        socket = f"unix:{home}/.local/state/mingle/http.sock"
+        assert connect(f"{socket},{socket}").kv.get("a") == b"1"
+        for address in (agent.address, [socket, agent.address], [socket, f"unix:{home}/other"]):
+            with pytest.raises(errors.Unauthorized):
+                connect(address).kv.get("a")
         own = secret(home / "own", f"write {WRITE} kv=default/shop/")
         with pytest.raises(errors.MissingScope, match="token shop"):
             connect(agent.address, token_file=own).kv.get("a")
-    assert Endpoint(None, own, None, None).socket is None
+    assert Agents(None, own, None, None).endpoints[0].socket is None
     (home / ".config/mingle/client.json").chmod(0o666)
-    assert Endpoint(None, None, None, None).headers == {}
+    assert Agents(None, None, None, None).headers == {}
 
 
 @pytest.mark.parametrize(("text", "mode"), [(READ, 0o644), ("", 0o600), (f"{READ}\n{WRITE}", 0o600), (f"all {READ}", 0o600)])
@@ -115,7 +118,7 @@ def test_tls_needs_the_certificate_of_the_agent(tmp_path, connect):
 )
 def test_addresses_mean_the_same_as_for_the_command(address, url):
     if url:
-        assert Endpoint(address, None, None, None).url == url
+        assert Agents(address, None, None, None).endpoints[0].url == url
     else:
         with pytest.raises(errors.Misconfigured):
-            Endpoint(address, None, None, None)
+            Agents(address, None, None, None)

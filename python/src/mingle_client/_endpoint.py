@@ -1,11 +1,14 @@
-"""Finds the agent and its token, as the command `mingle` does."""
+"""Finds the agents and their token, as the command `mingle` does."""
 
 import ipaddress
 import json
+import math
 import os
+import re
 import ssl
 import stat
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -13,26 +16,42 @@ from .errors import Misconfigured
 
 FilePath = str | os.PathLike[str]
 _PORT = 7374
+_MOST_ADDRESSES = 16
+_HOSTNAME = re.compile(r"([a-z0-9_-]{1,63}\.)*(?!\d+\.?$)[a-z0-9_-]{1,63}\.?")
+"""The last label is not a number, so that a port or a mistyped IP address does not pass as a name."""
 _SCOPES = ("metrics", "read", "write", "admin")
 
 
 class Endpoint:
-    """The place of an agent, and the secrets for it."""
+    """The place of one agent."""
 
-    def __init__(self, address: str | None, token_file: FilePath | None, ca: FilePath | None, insecure: bool | None) -> None:
-        address = (address or os.environ.get("MINGLE_HTTP") or "").strip()
-        token_file = token_file or os.environ.get("MINGLE_HTTP_TOKEN_FILE")
-        is_open = not token_file and (not address or address.startswith("unix:"))
-        # Any local user could listen on a port while the agent is down, so a found token goes only to its socket.
-        if is_open and (found := _from_init()) and address in ("", found[0]):
-            address, token_file = found
-        address = address or f"127.0.0.1:{_PORT}"
-        if insecure is None:
-            insecure = os.environ.get("MINGLE_HTTP_INSECURE", "").strip().lower() == "true"
+    def __init__(self, address: str, ca: FilePath | None, insecure: bool) -> None:
         self.socket = address.removeprefix("unix:") if address.startswith("unix:") else None
         self.url = "http://127.0.0.1" if self.socket else _url(address, insecure)
         self.shown = address if self.socket else self.url
         self.trust = _trust(ca or os.environ.get("MINGLE_HTTP_CA")) if self.url.startswith("https:") else None
+        self.failed_at = -math.inf
+        """The time of the last failure. Requests and renewals share it, so that only one of them waits for a lost agent."""
+
+
+class Agents:
+    """The endpoints of a client in the order of preference, and the token for all of them."""
+
+    def __init__(
+        self, address: str | Sequence[str] | None, token_file: FilePath | None, ca: FilePath | None, insecure: bool | None
+    ) -> None:
+        addresses = _addresses(address or os.environ.get("MINGLE_HTTP") or "")
+        token_file = token_file or os.environ.get("MINGLE_HTTP_TOKEN_FILE")
+        is_open = not token_file and all(it.startswith("unix:") for it in addresses)
+        # Any local user could listen on a port while the agent is down, so a found token goes only to its socket.
+        if is_open and len(addresses) <= 1 and (found := _from_init()) and addresses in ([], [found[0]]):
+            addresses, token_file = [found[0]], found[1]
+        if insecure is None:
+            insecure = os.environ.get("MINGLE_HTTP_INSECURE", "").strip().lower() == "true"
+        endpoints = [Endpoint(it, ca, insecure) for it in addresses or [f"127.0.0.1:{_PORT}"]]
+        self.endpoints = list({it.shown: it for it in endpoints}.values())
+        if len(self.endpoints) > _MOST_ADDRESSES:
+            raise Misconfigured(f"{len(self.endpoints)} addresses of agents are too many; give at most {_MOST_ADDRESSES}")
         # A daemon changes its working directory before the file is read again.
         self._token_file = Path(token_file).absolute() if token_file else None
         self.headers: dict[str, str] = {}
@@ -42,6 +61,23 @@ class Endpoint:
         """Reads the token file again, and returns the headers for its token."""
         self.headers = headers = {"Authorization": f"Bearer {_token(self._token_file)}"} if self._token_file else {}
         return headers
+
+
+def _addresses(given: str | Sequence[str]) -> list[str]:
+    """Returns the addresses of a list, without empty and repeated ones."""
+    items = _split(given) if isinstance(given, str) else given
+    return list(dict.fromkeys(item.strip() for item in items if item.strip()))
+
+
+def _split(text: str) -> list[str]:
+    items: list[str] = []
+    for piece in text.split(","):
+        # The path of a socket may contain commas, so only a scheme ends it.
+        if items and items[-1].lstrip().startswith("unix:") and not piece.lstrip().startswith(("http://", "https://", "unix:")):
+            items[-1] += f",{piece}"
+        else:
+            items.append(piece)
+    return items
 
 
 def _from_init() -> tuple[str, Path] | None:
@@ -75,12 +111,17 @@ def _url(address: str, insecure: bool) -> str:
         host, port = parts.hostname or "0.0.0.0", parts.port or _PORT
         if parts.scheme not in ("http", "https") or parts.path not in ("", "/") or host.isdigit():
             raise ValueError
-        ip = None if parts.scheme == "https" else ipaddress.ip_address("127.0.0.1" if host == "localhost" else host)
+        host = "127.0.0.1" if (parts.scheme, host) == ("http", "localhost") else host
+        ip = None if parts.scheme == "https" or _HOSTNAME.fullmatch(host) else ipaddress.ip_address(host)
     except ValueError:
         raise Misconfigured(f"{address.rpartition('@')[2]!r} is not the address of an agent; {remedy}") from None
     if ip and not (ip.is_loopback or ip.is_unspecified or insecure):
         raise Misconfigured(
             f"{ip} is another machine, and plain HTTP is not encrypted; use https://, or insecure=True in a trusted network"
+        )
+    if parts.scheme == "http" and not (ip or insecure):
+        raise Misconfigured(
+            f"{host} may be another machine, and plain HTTP is not encrypted; use https://, or insecure=True in a trusted network"
         )
     if ip:
         host = "127.0.0.1" if ip.is_unspecified else str(ip)

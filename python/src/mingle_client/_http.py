@@ -2,6 +2,7 @@
 
 import json
 import math
+import socket
 import ssl
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -28,12 +29,12 @@ class Call:
     parameters: Parameters = field(default_factory=dict)
     body: Json = None
 
-    def request(self, endpoint: Endpoint, headers: Mapping[str, str], timeout: float) -> httpx.Request:
+    def request(self, endpoint: Endpoint, headers: Mapping[str, str], timeout: float, connect: float) -> httpx.Request:
         query = urlencode({name: value for name, value in self.parameters.items() if value is not None}, True, quote_via=quote)
         content = self.body
         if content is not None and not isinstance(content, bytes):
             headers, content = {**headers, "Content-Type": "application/json"}, json.dumps(content).encode()
-        limits = {"timeout": dict.fromkeys(("connect", "read", "write", "pool"), timeout)}
+        limits = {"timeout": {"connect": connect, "read": timeout, "write": timeout, "pool": timeout}}
         url = f"{endpoint.url}{self.path}{'?' if query else ''}{query}"
         try:
             return httpx.Request(self.method, url, headers=headers, content=content, extensions=limits)
@@ -79,15 +80,19 @@ def failure(endpoint: Endpoint, body: bytes) -> Error:
         return not_an_agent(endpoint)
 
 
-def unreachable(endpoint: Endpoint, error: httpx.TransportError, timeout: float) -> Unreachable:
+def unreachable(endpoint: Endpoint, error: httpx.TransportError, timeout: float, connect: float) -> Unreachable:
     place = endpoint.shown
+    if isinstance(error, httpx.ConnectTimeout):
+        return Unreachable(f"no agent accepted a connection at {place} within {connect:g} s; check the agent and the network")
     if isinstance(error, httpx.TimeoutException):
         return Unreachable(f"the agent at {place} sent nothing for {timeout:g} s, and may still carry out a change; see its log")
     if not isinstance(error, httpx.ConnectError):
         return Unreachable(f"lost the connection to the agent at {place}, which may have carried out a change; see its log")
     cause: BaseException | None = error
-    while cause and not isinstance(cause, ssl.SSLError):
+    while cause and not isinstance(cause, ssl.SSLError | socket.gaierror):
         cause = cause.__cause__ or cause.__context__
+    if isinstance(cause, socket.gaierror):
+        return Unreachable(f"the hostname of {place} can't be resolved ({cause}); check address= or MINGLE_HTTP, and DNS")
     if cause:
         return Unreachable(f"TLS with the agent at {place} has failed: {cause}; check ca= or MINGLE_HTTP_CA")
     return Unreachable(f'no agent responds at {place} ({error}); start one with "mingle agent", or name it in MINGLE_HTTP')

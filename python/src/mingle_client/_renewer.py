@@ -61,13 +61,14 @@ class Renewer:
         self._end[0] = sent + lease["valid_ms"] / 1000 - self._ttl / 5
 
     def _run_apart(self, shared: Renewals, renewed: float) -> None:
-        with closing(Renewals(shared.endpoint, shared.timeout)) as own:
+        with closing(Renewals(shared.agents, shared.timeout)) as own:
             self._run(own, renewed)
 
     def _run(self, connection: Renewals, renewed: float) -> None:
         while not self._stop.acquire(timeout=max(renewed + self._ttl / 5 - now(), TICK)) and self.left():
             sent = now()
             try:
+                # Each address gets this timeout. After an agent that hangs, the next one still has all of it before the end.
                 lease = connection.json(Call("PUT", self._path), self._ttl / 4)
             except LeaseLost as error:
                 self.error = str(error)

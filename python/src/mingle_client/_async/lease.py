@@ -99,10 +99,12 @@ class AsyncLease:
     async def _repeat(self, call: Call, seconds: float) -> tuple[float, Json]:
         """Repeats a call while the agent or the council is unavailable. Returns the time of the last one, and its result."""
         end = now() + seconds
+        # The timeout applies to each address, so an agent that hangs must leave time for the next one.
+        shares = min(len(self._connection.agents.endpoints), 2)
         while True:
             sent = now()
             try:
-                return sent, await self._connection.json(call, max(end - sent, 1))
+                return sent, await self._connection.json(call, max((end - sent) / shares, 1))
             except (Unreachable, Unavailable):
                 if now() + TICK >= end:
                     raise
@@ -144,6 +146,7 @@ class AsyncLease:
         """Waits in the line of the council. The lease has an unknown age, and only a ticket."""
         call = replace(self._call, parameters={**self._call.parameters, "wait": "true"})
         async with aclosing(self._connection.events(call)) as events:
+            _, address = await anext(events)
             async for kind, data in events:
                 if kind == "turn" and data["ticket"]:
                     return -math.inf, self._remember(data)
@@ -153,4 +156,4 @@ class AsyncLease:
                 if kind == "still":
                     line.note(line.obstacle if isinstance(line.obstacle, LockHeld) else _HELD)
                     line.give_up_at(end)
-        raise Unreachable(f"the stream of the agent at {self._connection.endpoint.shown} has ended")
+        raise Unreachable(f"the stream of the agent at {address} has ended")

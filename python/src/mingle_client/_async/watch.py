@@ -30,6 +30,7 @@ class AsyncWatch(Generic[T]):
         self._events: AsyncGenerator[tuple[str, Json], None] | None = None
         self._items: deque[T | Gap] = deque()
         self._has_connected = self._is_closed = False
+        self._address = ""
 
     async def __aenter__(self) -> "AsyncWatch[T]":
         await self._connect()
@@ -67,7 +68,7 @@ class AsyncWatch(Generic[T]):
 
     async def _connect(self) -> None:
         events = self._connection.events(self._call)
-        await anext(events)
+        _, self._address = await anext(events)
         if self._has_connected:
             self._items.append(Gap())
         self._events, self._has_connected = events, True
@@ -78,6 +79,6 @@ class AsyncWatch(Generic[T]):
         if events is None:
             return await self._connect()
         if (event := await anext(events, None)) is None:
-            raise Unreachable(f"the stream of the agent at {self._connection.endpoint.shown} has ended")
+            raise Unreachable(f"the stream of the agent at {self._address} has ended")
         self._events, (kind, data) = events, event
         return self._items.extend([Gap(data["missed"] or None)] if kind == "gap" else self._parse(kind, data))

@@ -1,12 +1,12 @@
 # Generated. Change the file in ../_async, and run tools/blocking.py.
-"""The client of one agent."""
+"""The client of an agent, and of the agents that can stand in for it."""
 
 import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Literal, get_args
 
 from .. import _items, _values
-from .._endpoint import Endpoint, FilePath
+from .._endpoint import Agents, FilePath
 from .._http import TIMEOUT, Call, Parameters, duration, segment, words
 from .._line import Lines
 from .._renewer import Renewals
@@ -23,23 +23,26 @@ _Unit = Literal["hour", "day", "weekday", "week", "month"]
 
 
 class Client:
-    """The client of one agent. It connects when it is first used, and again in a forked child.
+    """The client of an agent. It connects when it is first used, and again in a forked child.
 
     The first four arguments are by default `MINGLE_HTTP` or else 127.0.0.1:7374, `MINGLE_HTTP_TOKEN_FILE`, `MINGLE_HTTP_CA` and
     `MINGLE_HTTP_INSECURE`. A request fails if the agent is silent for `timeout`. All times are in seconds.
+
+    `address` may name several agents of one cluster, as a sequence or separated by commas. Requests that any agent can serve
+    then fail over where that is safe, and all others go to the first address.
     """
 
     def __init__(
         self,
-        address: str | None = None,
+        address: str | Sequence[str] | None = None,
         *,
         token_file: FilePath | None = None,
         ca: FilePath | None = None,
         insecure: bool | None = None,
         timeout: float = TIMEOUT,
     ) -> None:
-        endpoint = Endpoint(address, token_file, ca, insecure)
-        self._connection, self._renewals = Connection(endpoint, timeout), Renewals(endpoint, timeout)
+        agents = Agents(address, token_file, ca, insecure)
+        self._connection, self._renewals = Connection(agents, timeout), Renewals(agents, timeout)
         self._lines = Lines()
         self.kv = self.store("default")
         """The store that every agent has."""

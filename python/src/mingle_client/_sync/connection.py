@@ -1,5 +1,5 @@
 # Generated. Change the file in ../_async, and run tools/blocking.py.
-"""Sends requests to one agent."""
+"""Sends requests to the agents of a client."""
 
 import os
 import socket
@@ -10,7 +10,8 @@ from contextlib import closing, contextmanager, suppress
 import httpx
 
 from .. import _http
-from .._endpoint import Endpoint
+from .._endpoint import Agents, Endpoint
+from .._failover import FAILURES, Failover
 from .._http import Call, EventParser
 from .._values import Json
 from ..errors import SyncWarning, Unauthorized, Unreachable
@@ -21,78 +22,91 @@ _SILENCE = 10.0
 
 
 class Connection:
-    """A pool of connections. A forked child gets one of its own."""
+    """A pool of connections for each agent. A forked child gets pools of its own."""
 
-    def __init__(self, endpoint: Endpoint, timeout: float) -> None:
-        self.endpoint, self.timeout = endpoint, timeout
-        self._pools: dict[int, Pool] = {}
+    def __init__(self, agents: Agents, timeout: float) -> None:
+        self.agents, self.timeout = agents, timeout
+        self._pools: dict[tuple[int, Endpoint], Pool] = {}
 
-    def _pool(self) -> Pool:
-        return self._pools.get(os.getpid()) or self._pools.setdefault(os.getpid(), Pool(self.endpoint))
+    def _pool(self, endpoint: Endpoint) -> Pool:
+        key = os.getpid(), endpoint
+        return self._pools.get(key) or self._pools.setdefault(key, Pool(endpoint))
 
     def close(self) -> None:
-        if pool := self._pools.pop(os.getpid(), None):
-            pool.close()
+        for endpoint in self.agents.endpoints:
+            if pool := self._pools.pop((os.getpid(), endpoint), None):
+                pool.close()
 
-    def _open(self, transport: httpx.HTTPTransport, call: Call, timeout: float) -> httpx.Response:
-        headers = self.endpoint.headers
+    def _open(self, transport: httpx.HTTPTransport, failover: Failover) -> httpx.Response:
+        headers = self.agents.headers
         while True:
-            response = transport.handle_request(call.request(self.endpoint, headers, timeout))
-            self._warn_if_syncing(response)
+            response = transport.handle_request(failover.request(headers))
+            self._warn_if_syncing(failover.endpoint, response)
             if response.is_success:
                 return response
-            error = _http.failure(self.endpoint, response.read())
+            error = _http.failure(failover.endpoint, response.read())
             if response.status_code != 401:
                 raise error
             # Another request may have read the new token already, so compare with the token that this one has sent.
-            rejected, headers = headers, self.endpoint.read_token()
+            rejected, headers = headers, self.agents.read_token()
             if headers == rejected:
                 raise Unauthorized(
                     "the agent needs another token; give token_file= or MINGLE_HTTP_TOKEN_FILE", 401, "unauthorized"
                 )
 
-    def _warn_if_syncing(self, response: httpx.Response) -> None:
+    def _warn_if_syncing(self, endpoint: Endpoint, response: httpx.Response) -> None:
         if "Mingle-Sync" not in response.headers:
             return
         try:
-            text = f"the agent at {self.endpoint.shown} is still syncing, so entries may be missing or stale"
+            text = f"the agent at {endpoint.shown} is still syncing, so entries may be missing or stale"
             warnings.warn(text, SyncWarning, stacklevel=1)
         except SyncWarning:
             # A filter has turned the warning into an error, so nobody will read the response.
             response.close()
             raise
 
+    def _fetch(self, call: Call, timeout: float | None) -> tuple[Endpoint, bytes]:
+        failover = Failover(self.agents, call, timeout or self.timeout)
+        while True:
+            try:
+                with Loan(self._pool(failover.endpoint)) as transport:
+                    response = self._open(transport, failover)
+                    return failover.endpoint, response.read()
+            except FAILURES as error:
+                failover.advance(error)
+
     def content(self, call: Call, timeout: float | None = None) -> bytes:
-        timeout = timeout or self.timeout
-        try:
-            with Loan(self._pool()) as transport:
-                response = self._open(transport, call, timeout)
-                return response.read()
-        except httpx.TransportError as error:
-            raise _http.unreachable(self.endpoint, error, timeout) from error
+        _, body = self._fetch(call, timeout)
+        return body
 
     def json(self, call: Call, timeout: float | None = None) -> Json:
-        return _http.parse(self.endpoint, self.content(call, timeout))
+        return _http.parse(*self._fetch(call, timeout))
 
     def events(self, call: Call) -> Generator[tuple[str, Json], None]:
-        """Yields `open` when the agent has accepted the request, and then each event with its data, up to `end`."""
-        parser, timeout = EventParser(self.endpoint), min(max(self.timeout, 2), _SILENCE)
-        try:
-            with Loan(self._pool()) as transport, closing(self._open(transport, call, timeout)) as response:
-                if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
-                    raise _http.not_an_agent(self.endpoint)
-                # The iterator closes the socket when it is dropped, so it must outlive the block.
-                pieces = response.iter_raw()
-                with _hanging_up(response):
-                    yield "open", None
-                    for piece in pieces:
-                        for kind, data in parser.feed(piece):
-                            if kind == "end":
-                                return
-                            yield kind, data
-        except httpx.TransportError as error:
-            raise _http.unreachable(self.endpoint, error, timeout) from error
-        raise Unreachable(f"the agent at {self.endpoint.shown} has closed the stream; see its log")
+        """Yields `open` with the address of the agent that has accepted the request, and then each event, up to `end`."""
+        failover = Failover(self.agents, call, min(max(self.timeout, 2), _SILENCE))
+        while True:
+            endpoint = failover.endpoint
+            try:
+                with (
+                    Loan(self._pool(endpoint)) as transport,
+                    closing(self._open(transport, failover)) as response,
+                ):
+                    if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
+                        raise _http.not_an_agent(endpoint)
+                    failover.commit()
+                    # The iterator closes the socket when it is dropped, so it must outlive the block.
+                    parser, pieces = EventParser(endpoint), response.iter_raw()
+                    with _hanging_up(response):
+                        yield "open", endpoint.shown
+                        for piece in pieces:
+                            for kind, data in parser.feed(piece):
+                                if kind == "end":
+                                    return
+                                yield kind, data
+                raise Unreachable(f"the agent at {endpoint.shown} has closed the stream; see its log")
+            except FAILURES as error:
+                failover.advance(error)
 
 
 @contextmanager

@@ -100,10 +100,12 @@ class Lease:
     def _repeat(self, call: Call, seconds: float) -> tuple[float, Json]:
         """Repeats a call while the agent or the council is unavailable. Returns the time of the last one, and its result."""
         end = now() + seconds
+        # The timeout applies to each address, so an agent that hangs must leave time for the next one.
+        shares = min(len(self._connection.agents.endpoints), 2)
         while True:
             sent = now()
             try:
-                return sent, self._connection.json(call, max(end - sent, 1))
+                return sent, self._connection.json(call, max((end - sent) / shares, 1))
             except (Unreachable, Unavailable):
                 if now() + TICK >= end:
                     raise
@@ -145,6 +147,7 @@ class Lease:
         """Waits in the line of the council. The lease has an unknown age, and only a ticket."""
         call = replace(self._call, parameters={**self._call.parameters, "wait": "true"})
         with closing(self._connection.events(call)) as events:
+            _, address = next(events)
             for kind, data in events:
                 if kind == "turn" and data["ticket"]:
                     return -math.inf, self._remember(data)
@@ -154,4 +157,4 @@ class Lease:
                 if kind == "still":
                     line.note(line.obstacle if isinstance(line.obstacle, LockHeld) else _HELD)
                     line.give_up_at(end)
-        raise Unreachable(f"the stream of the agent at {self._connection.endpoint.shown} has ended")
+        raise Unreachable(f"the stream of the agent at {address} has ended")

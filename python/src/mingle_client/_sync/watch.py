@@ -31,6 +31,7 @@ class Watch(Generic[T]):
         self._events: Generator[tuple[str, Json], None] | None = None
         self._items: deque[T | Gap] = deque()
         self._has_connected = self._is_closed = False
+        self._address = ""
 
     def __enter__(self) -> "Watch[T]":
         self._connect()
@@ -68,7 +69,7 @@ class Watch(Generic[T]):
 
     def _connect(self) -> None:
         events = self._connection.events(self._call)
-        next(events)
+        _, self._address = next(events)
         if self._has_connected:
             self._items.append(Gap())
         self._events, self._has_connected = events, True
@@ -79,6 +80,6 @@ class Watch(Generic[T]):
         if events is None:
             return self._connect()
         if (event := next(events, None)) is None:
-            raise Unreachable(f"the stream of the agent at {self._connection.endpoint.shown} has ended")
+            raise Unreachable(f"the stream of the agent at {self._address} has ended")
         self._events, (kind, data) = events, event
         return self._items.extend([Gap(data["missed"] or None)] if kind == "gap" else self._parse(kind, data))
