@@ -302,3 +302,16 @@ fn without_relays_a_reader_knows_that_its_copy_can_be_stale() {
         assert!(reader.is(|it| it.state.behind().is_empty()));
     });
 }
+
+#[test]
+fn a_message_reaches_a_member_that_its_place_in_the_tree_would_cut_off() {
+    for_seeds(0..2, |world| async move {
+        let hosts = start(&world, 10, |it| it.relays(false)).await;
+        // With nine receivers, the first passes the message on to the second. It needs 2 s to give up.
+        let _cut = world.outage([&hosts[1]], [&hosts[2]], Cut::Partition);
+        let receipt = hosts[0].run(async |it| {
+            it.node.raw("news").publish(Target::others(), unique(3000)).within(SECOND * 3 / 2).await
+        });
+        assert_eq!(receipt.await.unwrap().missing, []);
+    });
+}

@@ -1,8 +1,9 @@
 //! Messages to any number of members.
 
 use std::collections::BTreeSet;
+use std::future::pending;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle_proto::{Instant, RequestError};
@@ -16,10 +17,11 @@ use super::receipt::{Receipt, recipients};
 use super::transfer::{Forwarding, Id, LocalCopy};
 use crate::driver::{Command, Handle};
 use crate::history::member::Member;
-use crate::host::runtime::{JoinSet, timeout};
+use crate::host::runtime::{JoinSet, sleep, timeout};
 use crate::messaging::dispatch::Dispatch;
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::payload::Payload;
+use crate::sync::lock;
 
 /// A message to several members, which is sent when you `await` it:
 /// [`Cluster::publish`](crate::Cluster::publish).
@@ -231,21 +233,64 @@ async fn relay(
     patience: Patience,
     deadline: Instant,
 ) -> Vec<Result<(), Unclear>> {
-    let (confirmations, mut confirmed) = mpsc::unbounded_channel();
+    let (confirmations, confirmed) = mpsc::unbounded_channel();
+    // Further copies of a long message would compete with the first ones for the link.
+    let is_short = copy.total() <= MAX_DIRECT_BYTES;
     let (shared, copy, patience) = (Arc::clone(&node.shared), Arc::new(copy), Some(patience));
     let forwarding = Arc::new(Forwarding { shared, id, copy, patience, confirmations });
     let tree = forwarding.tree(members.iter().map(|member| member.name())).of_publisher();
+    let open = Arc::new(Mutex::new(Unconfirmed {
+        names: members.iter().map(|member| member.name().into()).collect(),
+        confirmed,
+    }));
+    let rest = Arc::clone(&open);
     let work = async move {
-        timeout(forwarding.shared.clock.until(deadline), forwarding.pass_on(tree)).await
+        let left = forwarding.shared.clock.until(deadline);
+        // A relay whose own links are poor keeps sending signs of life, so nobody takes over its list.
+        // In the reverse order, the members at the ends of the lists come first.
+        let second_tree = async {
+            if is_short {
+                sleep(left / 2).await;
+                let tree = forwarding.tree(lock(&rest).update().iter().rev().map(|name| &**name));
+                if forwarding.pass_on(tree.of_publisher()).await.is_empty() {
+                    return;
+                }
+            }
+            pending().await
+        };
+        let both = async {
+            tokio::select! {
+                biased;
+                _ = forwarding.pass_on(tree) => {}
+                () = second_tree => {}
+            }
+        };
+        timeout(left, both).await
     };
     let why = match node.run(work).await {
-        Some(Ok(_)) => Unclear::Disconnected,
+        Some(Ok(())) => Unclear::Disconnected,
         Some(Err(_)) => Unclear::TimedOut,
         None => Unclear::Stopped,
     };
-    let confirmed: BTreeSet<_> = std::iter::from_fn(|| confirmed.try_recv().ok()).collect();
-    let result = |name| if confirmed.contains(name) { Ok(()) } else { Err(why.clone()) };
+    let mut open = lock(&open);
+    let open = open.update();
+    let result = |name| if open.contains(name) { Err(why.clone()) } else { Ok(()) };
     members.iter().map(|member| result(member.name())).collect()
+}
+
+/// The members that have not confirmed a message.
+struct Unconfirmed {
+    names: BTreeSet<Arc<str>>,
+    confirmed: mpsc::UnboundedReceiver<Arc<str>>,
+}
+
+impl Unconfirmed {
+    fn update(&mut self) -> &BTreeSet<Arc<str>> {
+        while let Ok(name) = self.confirmed.try_recv() {
+            self.names.remove(&name);
+        }
+        &self.names
+    }
 }
 
 /// Sends a short message to everybody in packets. Returns `true` if exactly these members have

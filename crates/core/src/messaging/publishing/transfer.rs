@@ -130,7 +130,7 @@ impl LocalCopy {
         Self::new(body, Buffer::Whole(bytes))
     }
 
-    fn total(&self) -> usize {
+    pub(super) fn total(&self) -> usize {
         self.body.length as usize
     }
 
