@@ -9,6 +9,7 @@ use mingle::durable::{self, Draft};
 use mingle::host::files;
 use serde::{Deserialize, Serialize};
 
+use super::names::{Limits, Names};
 use crate::output::{self, escape};
 use crate::settings::rights::Rights;
 
@@ -22,6 +23,7 @@ pub(super) struct Folder {
     root: PathBuf,
     manifest: Manifest,
     rights: Rights,
+    limits: Limits,
     lock: File,
 }
 
@@ -61,11 +63,8 @@ pub(super) fn path_of(rest: &str) -> Result<&Path, &'static str> {
         let is_plain = Path::new(part).components().eq([Component::Normal(part.as_ref())]);
         is_plain && part.len() <= MAX_NAME && !part.contains(char::is_control)
     };
-    let ignores_case = cfg!(any(windows, target_os = "macos"));
     match rest.split('/').next() {
-        Some(first) if first == OWN || (ignores_case && first.eq_ignore_ascii_case(OWN)) => {
-            Err("the mirror needs this name itself")
-        }
+        Some(OWN) => Err("the mirror needs this name itself"),
         _ if rest.split('/').all(is_name) => Ok(Path::new(rest)),
         _ => Err(
             "each part of a path needs 1 to 255 bytes without control characters, and cannot be . or ..",
@@ -107,7 +106,18 @@ impl Folder {
             }
             known => known.unwrap_or(Manifest { source, files: BTreeSet::new() }),
         };
-        Ok(Self { root: root.to_owned(), manifest, rights, lock })
+        let limits = Limits::beside(&own.join("lock"));
+        Ok(Self { root: root.to_owned(), manifest, rights, limits, lock })
+    }
+
+    /// Returns an empty set of the names that its file system can hold.
+    pub(super) fn names(&self) -> Names<'static> {
+        Names::new(self.limits, OWN)
+    }
+
+    /// Returns `true` if the mirror may have written this file.
+    pub(super) fn has(&self, path: &str) -> bool {
+        self.manifest.files.contains(Path::new(path))
     }
 
     /// Returns `true` if the folder was removed, replaced or emptied.

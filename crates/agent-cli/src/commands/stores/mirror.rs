@@ -184,7 +184,7 @@ impl Mirror<'_> {
 
     /// Writes the files, and runs the command. Returns the problems, and `true` if another attempt may solve one.
     fn update(&mut self) -> (BTreeSet<String>, bool) {
-        let (files, mut problems) = files_of(&self.entries, &self.prefix);
+        let (files, mut problems) = files_of(&self.entries, &self.prefix, &self.folder);
         let _busy = self.reloader.delay_stop();
         let result = match self.folder.update(&files) {
             Ok(0) if !self.owes_command => Ok(()),
@@ -207,19 +207,27 @@ impl Mirror<'_> {
 fn files_of<'a>(
     entries: &'a BTreeMap<String, Vec<u8>>,
     prefix: &str,
+    folder: &Folder,
 ) -> (BTreeMap<&'a Path, &'a [u8]>, BTreeSet<String>) {
     let (mut files, mut problems) = (BTreeMap::new(), BTreeSet::new());
+    let mut names = folder.names();
+    let rest = |key: &'a String| key.strip_prefix(prefix).unwrap_or_default();
     // Consul marks its folders with such keys.
-    for (key, value) in
-        entries.iter().filter(|(key, value)| !(key.ends_with('/') && value.is_empty()))
-    {
+    let all = entries.iter().filter(|(key, value)| !(key.ends_with('/') && value.is_empty()));
+    // A new key must not take the file of another one, whose name differs only in case.
+    let (known, new): (Vec<_>, Vec<_>) = all.partition(|(key, _)| folder.has(rest(key)));
+    for (key, value) in known.into_iter().chain(new) {
         let inner = format!("{key}/");
         let is_folder =
             entries.range(inner.clone()..).next().is_some_and(|(next, _)| next.starts_with(&inner));
-        match path_of(key.strip_prefix(prefix).unwrap_or_default()) {
-            Ok(path) if !is_folder => drop(files.insert(path, &value[..])),
-            other => {
-                let why = other.err().unwrap_or("other keys need its path for a directory");
+        let path = match path_of(rest(key)) {
+            Ok(_) if is_folder => Err("other keys need its path for a directory".to_owned()),
+            Ok(path) => names.take(rest(key)).map(|()| path),
+            Err(why) => Err(why.to_owned()),
+        };
+        match path {
+            Ok(path) => drop(files.insert(path, &value[..])),
+            Err(why) => {
                 problems
                     .insert(format!("the key {} has no file, because {why}; rename it", cell(key)));
             }

@@ -5,6 +5,7 @@ mod export;
 mod folder;
 mod import;
 mod mirror;
+mod names;
 mod reload;
 pub(super) mod sync;
 mod usage;
