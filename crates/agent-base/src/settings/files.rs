@@ -1,6 +1,6 @@
 //! Reads the files that settings name.
 
-use std::fs::{self, File, FileType};
+use std::fs::{self, File, FileType, Metadata};
 use std::io;
 use std::path::Path;
 
@@ -8,12 +8,31 @@ use std::path::Path;
 /// them forever. Pipes from a shell are allowed: `/dev/stdin`, and `/dev/fd/63` from `<(command)`.
 pub fn open(path: &Path) -> io::Result<File> {
     let found = fs::metadata(path)?.file_type();
-    let is_handed_over =
-        ["/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|folder| path.starts_with(folder));
-    if found.is_file() || path == Path::new("/dev/null") || (is_handed_over && is_pipe(found)) {
+    if found.is_file() || path == Path::new("/dev/null") || (is_handed_over(path) && is_pipe(found))
+    {
         return File::open(path);
     }
     Err(io::Error::other("it is not a regular file"))
+}
+
+fn is_handed_over(path: &Path) -> bool {
+    ["/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|folder| path.starts_with(folder))
+}
+
+/// Returns `true` for a file that is mounted on its own, and has been replaced at its source. The mount
+/// keeps the old file, which no directory lists any longer.
+pub fn is_stale_mount(path: &Path) -> bool {
+    !is_handed_over(path) && fs::metadata(path).is_ok_and(|it| it.is_file() && is_unlinked(&it))
+}
+
+#[cfg(unix)]
+fn is_unlinked(found: &Metadata) -> bool {
+    std::os::unix::fs::MetadataExt::nlink(found) == 0
+}
+
+#[cfg(not(unix))]
+const fn is_unlinked(_found: &Metadata) -> bool {
+    false
 }
 
 /// Returns `true` if a file can be read again, unlike a pipe.

@@ -1,7 +1,8 @@
 //! Reloads the settings of a running agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -45,16 +46,33 @@ impl Source {
 
     /// Reads the settings again without applying them. Returns `None` if some came from a pipe.
     pub(super) async fn next_plan(&self) -> Option<Result<Plan, Failure>> {
-        let command_line = self.command_line.clone();
-        let words = command_line.iter().cloned().chain(std::env::var_os("MINGLE_CONFIG"));
-        let mut values: Vec<_> = words.map(|word| word.to_string_lossy().into_owned()).collect();
-        values.extend(self.current.values().flatten().cloned());
+        let (command_line, paths) = (self.command_line.clone(), self.paths());
         let reading = tokio::task::spawn_blocking(move || {
-            let mut paths = values.iter().flat_map(|value| value.split(['=', ',']));
-            let is_repeatable = paths.all(|path| files::can_be_read_again(path.as_ref()));
+            let is_repeatable = paths.iter().all(|path| files::can_be_read_again(path));
             is_repeatable.then(|| read(&command_line).map(|(_, plan, _)| plan))
         });
         reading.await.ok()?
+    }
+
+    /// Returns every part of the settings that could be the path of a file.
+    fn paths(&self) -> BTreeSet<PathBuf> {
+        let words =
+            self.command_line.iter().skip(1).cloned().chain(std::env::var_os("MINGLE_CONFIG"));
+        let mut values: Vec<_> = words.map(|word| word.to_string_lossy().into_owned()).collect();
+        values.extend(self.current.values().flatten().cloned());
+        values.iter().flat_map(|value| value.split(['=', ','])).map(PathBuf::from).collect()
+    }
+
+    /// Fails if a reload has read the old content of a file, which a restart would not.
+    async fn check_mounts(&self) -> Result<(), Failure> {
+        let paths = self.paths();
+        let search = move || paths.into_iter().find(|path| files::is_stale_mount(path));
+        let Ok(Some(stale)) = tokio::task::spawn_blocking(search).await else { return Ok(()) };
+        Err(Failure::Failed(format!(
+            "{stale:?} was replaced outside the container, but its mount still shows the old content; \
+             all other settings were reloaded. Mount the file's directory instead, and restart the \
+             container"
+        )))
     }
 
     /// Keeps the old value of a setting that needs a restart, so that each reload reports it again.
@@ -174,6 +192,7 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
     source.remember(&changes, &texts);
     let answer = ReloadAnswer { changes, warnings: plan.access.warnings(&plan.stores) };
     log(&answer);
+    source.check_mounts().await?;
     Ok(answer)
 }
 

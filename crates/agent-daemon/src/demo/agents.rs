@@ -65,9 +65,14 @@ pub(super) struct Observation {
     pub(super) reason: String,
 }
 
+const PREFIX: &str = "mingle-demo-";
+
 impl Agents {
     pub(super) fn new(count: u8) -> Result<Self, Failure> {
-        let folder = TempDir::with_prefix("mingle-demo-").map_err(|error| {
+        // A container with a read-only root file system still has shared memory.
+        let folder = TempDir::with_prefix(PREFIX)
+            .or_else(|error| TempDir::with_prefix_in(PREFIX, "/dev/shm").map_err(|_| error));
+        let folder = folder.map_err(|error| {
             Failure::Failed(format!("can't create a directory for the agents: {error}; set TMPDIR"))
         })?;
         let (sender, observations) = mpsc::unbounded_channel();

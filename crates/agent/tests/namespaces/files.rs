@@ -53,3 +53,20 @@ fn a_store_that_has_filled_its_disk_confirms_writes_after_a_delete() {
          mingle kv rm --prefix dumps/ --held-by 0
          until_it 'mingle kv put third value' written");
 }
+
+#[test]
+fn a_reload_fails_if_a_mounted_file_has_been_replaced_at_its_source() {
+    let out = run("mkdir host; cp -p etc/keys.json host; mount --bind host/keys.json etc/keys.json
+         $agent >/dev/null 2>&1 &
+         until_it 'mingle reload' 'nothing has changed'
+         cp -p host/keys.json host/next; mv host/next host/keys.json
+         fails mingle reload");
+    assert!(out.contains("\"etc/keys.json\" was replaced outside the container"), "{out}");
+}
+
+#[test]
+fn the_demo_runs_without_a_writable_temporary_directory() {
+    run(
+        "mount -t tmpfs none /dev/shm; mount -o remount,ro /mnt; TMPDIR=/mnt mingle demo --nodes 4",
+    );
+}

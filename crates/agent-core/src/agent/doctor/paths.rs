@@ -33,7 +33,13 @@ const FAULTS: [(Path, Kind, &str, &str); 5] = [
         "Allow TCP on the gossip port, which locks, stores and queries need. If the port is open, check \
          whether the receiving agent has run out of file descriptors.",
     ),
-    (Path::PacketsLost, Kind::UdpBlocked, "No UDP packet gets", "Allow UDP on the gossip port."),
+    (
+        Path::PacketsLost,
+        Kind::UdpBlocked,
+        "No UDP packet gets",
+        "Allow UDP on the gossip port. After a container's restart, a stale connection tracking entry can \
+         block it too: run \"conntrack -D -p udp --dport PORT\" on the container's host.",
+    ),
     (
         Path::LongPacketsLost,
         Kind::SmallMtu,

@@ -63,7 +63,8 @@ pub(super) fn findings(cluster: &Cluster, census: &Census) -> Vec<Finding> {
             Kind::UdpBlocked,
             degraded,
             &|to| format!("UDP packets between {own} and {to} are lost."),
-            "Allow UDP on the gossip port in both directions.",
+            "Allow UDP on the gossip port in both directions. After a container's restart, also delete \
+             stale connection tracking entries on its host.",
         ),
     ];
     all.into_iter().flatten().collect()
