@@ -16,10 +16,13 @@ use crate::settings::timing::time;
 /// The flags that determine how a command reaches the agent.
 #[derive(Args)]
 pub struct AgentAddress {
-    /// HTTP address of the agent: IP:PORT, https://HOST:PORT or unix:PATH [default: 127.0.0.1:7374]
+    /// HTTP address of the agent: HOST:PORT, https://HOST:PORT or unix:PATH [default: 127.0.0.1:7374]
     ///
     /// The default port is 7374. Without an address and a token file, commands use the private
     /// socket and the token that `mingle init` has set up.
+    ///
+    /// Separate several addresses with commas. Locks, the key-value store, service lookups, events
+    /// and queries then fail over to the next agent. All other requests go only to the first.
     #[arg(long, value_name = "ADDR", env = endpoint::VARIABLE, help_heading = heading::ASKED)]
     pub http: Option<String>,
     /// Authenticate with the token in this file

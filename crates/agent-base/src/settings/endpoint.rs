@@ -16,6 +16,8 @@ pub const VARIABLE: &str = "MINGLE_HTTP";
 pub const DEFAULT: &str = "127.0.0.1:7374";
 /// The port if an address has none.
 const DEFAULT_PORT: u16 = 7374;
+/// The most agents that a command tries.
+const MAX_TARGETS: usize = 16;
 /// The prefix of the path of a unix socket.
 const SOCKET: &str = "unix:";
 
@@ -118,11 +120,37 @@ pub enum Plaintext {
 }
 
 impl Target {
-    /// Parses everything that [`ListenAddress`] accepts, and `https://HOST:PORT`. Refuses plain HTTP to
-    /// another machine unless `plaintext` allows it.
-    pub fn parse(given: &str, plaintext: Plaintext) -> Result<Self, Failure> {
+    /// Parses one or more addresses with commas between them.
+    pub fn parse_list(given: &str, plaintext: Plaintext) -> Result<Vec<Self>, Failure> {
+        let mut targets = Vec::new();
+        for text in split(given) {
+            let target = Self::parse(text, plaintext)?;
+            if !targets.contains(&target) {
+                targets.push(target);
+            }
+            if targets.len() > MAX_TARGETS {
+                return Err(Failure::Invalid(format!(
+                    "--http has more than {MAX_TARGETS} addresses; two or three are enough"
+                )));
+            }
+        }
+        Ok(targets)
+    }
+
+    /// Parses everything that [`ListenAddress`] accepts, hostnames and `https://HOST:PORT`. Refuses plain
+    /// HTTP to another machine unless `plaintext` allows it.
+    fn parse(given: &str, plaintext: Plaintext) -> Result<Self, Failure> {
         if let Some(rest) = given.strip_prefix("https://") {
             return secure(given, rest.strip_suffix('/').unwrap_or(rest));
+        }
+        if let Some(authority) = remote_name(given) {
+            if plaintext == Plaintext::Here {
+                return Err(Failure::Invalid(format!(
+                    "{authority} may be another machine, and plain HTTP is not encrypted; use \
+                     https://{authority}, or --http-insecure in a trusted network"
+                )));
+            }
+            return Ok(Self::Url(format!("http://{authority}")));
         }
         match given.parse()? {
             ListenAddress::Socket(path) => Ok(Self::Socket(path)),
@@ -140,6 +168,38 @@ impl Target {
                 Ok(Self::Url(format!("http://{address}")))
             }
         }
+    }
+}
+
+/// Splits a list of addresses. The path of a socket and a password can contain commas, so only a scheme ends those.
+fn split(list: &str) -> Vec<&str> {
+    let has_scheme = |text: &str| {
+        ["http://", "https://", SOCKET].iter().any(|scheme| text.trim_start().starts_with(scheme))
+    };
+    let (mut items, mut start, has_password) = (Vec::new(), 0, list.contains('@'));
+    for (comma, _) in list.match_indices(',') {
+        let item = list[start..comma].trim();
+        if !has_password && !item.starts_with(SOCKET) || has_scheme(&list[comma + 1..]) {
+            items.push(item);
+            start = comma + 1;
+        }
+    }
+    items.push(list[start..].trim());
+    items.retain(|item| !item.is_empty());
+    if items.is_empty() { vec![""] } else { items }
+}
+
+/// Returns `HOST:PORT` if a plain HTTP address has a hostname other than `localhost`.
+fn remote_name(given: &str) -> Option<String> {
+    let text = given.strip_prefix("http://").unwrap_or(given);
+    let parsed = HostPort::parse(text.strip_suffix('/').unwrap_or(text), DEFAULT_PORT).ok()?;
+    match parsed.host {
+        Host::Name(name)
+            if !given.starts_with(SOCKET) && !name.eq_ignore_ascii_case("localhost") =>
+        {
+            Some(format!("{name}:{}", parsed.port.unwrap_or(DEFAULT_PORT)))
+        }
+        _ => None,
     }
 }
 
@@ -245,6 +305,25 @@ mod tests {
     }
 
     #[test]
+    fn a_list_of_agents_may_have_hostnames() {
+        let table = [
+            ("http://node.mingle.svc:1/, any ,", "http://node.mingle.svc:1 http://any:7374"),
+            ("localhost,127.0.0.1,,[::1]:1", "http://127.0.0.1:7374 http://[::1]:1"),
+            ("unix:a,b, http://b", "unix:a,b http://b:7374"),
+            ("unix:80", "unix:80"),
+            ("https://user:pass,word@a,https://b", "https://a:7374 https://b:7374"),
+        ];
+        for (text, expected) in table {
+            let targets = Target::parse_list(text, Plaintext::Anywhere).unwrap();
+            assert_eq!(Vec::from_iter(targets.iter().map(Target::to_string)).join(" "), expected);
+        }
+        let many = String::from_iter((0..=MAX_TARGETS).map(|number| format!("host-{number},")));
+        for text in ["", " , ", "a,b:x", "http://user:password@a", &many] {
+            assert!(Target::parse_list(text, Plaintext::Anywhere).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
     fn plain_http_to_other_machines_must_be_allowed() {
         let table = [
             ("127.0.0.1:80", Some("http://127.0.0.1:80")),
@@ -258,6 +337,7 @@ mod tests {
             ("https://", None),
             ("https://example.org/path", None),
             ("10.0.0.7:7374", None),
+            ("http://example.org:7374", None),
         ];
         for (text, expected) in table {
             let parsed = Target::parse(text, Plaintext::Here).ok().map(|target| target.to_string());

@@ -1,6 +1,7 @@
 //! `mingle council`, `mingle lock`, `mingle elect`, and their routes.
 
 mod cron;
+mod failover;
 mod voters;
 
 use std::process::{Command, Stdio};

@@ -51,6 +51,11 @@ const BY_HAND: &[(&str, &str, &str)] = &[
         "needs a Kubernetes cluster; `cargo xtask package` tests the label",
     ),
     (
+        "docs/operating/http-access.md",
+        "export MINGLE_HTTP=https://web-1,https://web-2",
+        "needs hostnames; the `namespaces` tests fail over between some",
+    ),
+    (
         "docs/operating/monitoring.md",
         "cargo build --release -p mingle-agent --features otel",
         "builds another agent; `cargo xtask otel` tests it with a collector",

@@ -300,3 +300,22 @@ fn an_agent_whose_interface_is_down_keeps_the_instances_of_others() {
     ));
     assert!(!out.contains("warning") && !out.contains("critical"), "{out}");
 }
+
+#[test]
+fn a_lock_fails_over_between_hostnames_if_the_first_one_drops_packets() {
+    let out = in_own_network(&format!(
+        "{UNTIL}
+        mount -t tmpfs -o mode=700 none /mnt; cd /mnt
+        printf '127.0.0.2 node.svc\\n127.0.0.1 any.svc\\n' >hosts; mount --bind hosts /etc/hosts
+        nft 'add table inet t; add chain inet t i {{ type filter hook input priority 0; }}
+             add rule inet t i ip daddr 127.0.0.2 drop'
+        mingle agent --name a --state a --http-allowed-host any.svc >/dev/null 2>&1 &
+        until_it 'mingle council init a' leads
+        export MINGLE_HTTP=http://node.svc:7374,unknown.invalid,any.svc
+        mingle lock x --no-wait -- echo insecure 2>&1 || echo ended with $?
+        mingle lock x --no-wait --http-insecure -- echo locked
+        mingle members --http unknown.invalid --http-insecure 2>&1 || echo ended with $?"
+    ));
+    assert!(out.contains("--http-insecure in a trusted network\nended with 2\nlocked\n"), "{out}");
+    assert!(out.contains("can't resolve the hostname") && out.ends_with("with 3\n"), "{out}");
+}

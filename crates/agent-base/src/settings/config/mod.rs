@@ -196,7 +196,7 @@ fn problem(path: &[String], flag: &str, id: &str, texts: &[String]) -> Option<St
             ("http", args) => texts.iter().find_map(|text| {
                 let parsed = match args {
                     Some(_) => text.parse::<ListenAddress>().map(drop),
-                    None => Target::parse(text, Plaintext::Anywhere).map(drop),
+                    None => Target::parse_list(text, Plaintext::Anywhere).map(drop),
                 };
                 parsed.err().map(|failure| failure.sentence().to_owned())
             }),

@@ -96,7 +96,7 @@ impl Iterator for Follow {
     fn next(&mut self) -> Option<Self::Item> {
         let failure = match self.event() {
             Ok(StreamEvent::End) if self.client.reconnects => {
-                Failure::Unreachable(format!("the agent at {} has stopped", self.client.target))
+                Failure::Unreachable(format!("the agent at {} has stopped", self.source().target))
             }
             Ok(StreamEvent::End) => return None,
             Ok(event) => return Some(Ok(Step::Event(event))),
@@ -139,9 +139,16 @@ impl Follow {
         Ok(None)
     }
 
+    /// Returns the client for the agent that sends the events.
+    fn source(&self) -> &Client {
+        if let State::Open(events) = &self.state { &events.client } else { &self.client }
+    }
+
     fn event(&mut self) -> Result<StreamEvent, Failure> {
         match &mut self.state {
-            State::Open(events) => return events.next().unwrap_or_else(|| Err(self.client.lost())),
+            State::Open(events) => {
+                return events.next().unwrap_or_else(|| Err(events.client.lost()));
+            }
             State::New => {}
             State::Lost => {
                 std::thread::sleep(RETRY);

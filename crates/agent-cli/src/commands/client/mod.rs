@@ -1,5 +1,7 @@
 //! The HTTP client of the commands.
 
+mod dial;
+mod failover;
 mod follow;
 #[cfg(unix)]
 mod socket;
@@ -16,10 +18,12 @@ use mingle::sync::lock;
 use mingle::transport::unstable::explain;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
-use tokio_rustls::rustls;
-use ureq::http::{Response, StatusCode, header};
+use tokio_rustls::rustls::{self, ClientConfig};
+use ureq::http::{Method, Response, StatusCode, header};
+use ureq::unversioned::transport::TcpConnector;
 use ureq::{Agent, Body, Error, RequestBuilder};
 
+use self::failover::Route;
 pub(crate) use self::follow::{Step, gap_json, gap_line};
 pub(crate) use self::streams::read_ahead;
 use crate::api::Problem;
@@ -32,9 +36,11 @@ use crate::settings::endpoint::{self, Plaintext, Target};
 use crate::settings::local::{Layout, UNIT_SOCKET};
 use crate::settings::tokens::Tokens;
 
-/// A client for one agent.
+/// A client for the agents of `--http`.
 #[derive(Clone)]
 pub(crate) struct Client {
+    routes: Arc<[Route]>,
+    /// The connections and the address of the route in use.
     http: Agent,
     target: Target,
     token_file: Option<PathBuf>,
@@ -43,8 +49,43 @@ pub(crate) struct Client {
     /// The header for the token that the file contained when it was last read.
     authorization: Arc<Mutex<Option<String>>>,
     timeout: Duration,
+    /// A shorter time for connecting, while another route remains.
+    connect_within: Option<Duration>,
     deadline: Option<Instant>,
     reconnects: bool,
+    is_backup: bool,
+}
+
+/// A successful response, with a client for the agent that has sent it.
+type Accepted = (Client, Response<Body>);
+
+fn answer<T: DeserializeOwned>((client, response): Accepted) -> Result<T, Failure> {
+    serde_json::from_slice(&client.body(response)?).map_err(|_| client.not_an_agent())
+}
+
+fn route(target: Target, trust: Option<&Arc<ClientConfig>>) -> Result<Route, Failure> {
+    let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
+    let config = config.build();
+    let http = match &target {
+        Target::Url(url) if url.starts_with("https:") => {
+            let Some(trust) = trust else {
+                return Err(Failure::Invalid(format!(
+                    "no certificate is trusted for {target}; give --http-ca or MINGLE_HTTP_CA"
+                )));
+            };
+            tls::agent(config, Arc::clone(trust))
+        }
+        Target::Url(_) => dial::agent(config, TcpConnector::default()),
+        #[cfg(unix)]
+        Target::Socket(path) => socket::agent(config, path),
+        #[cfg(not(unix))]
+        Target::Socket(_) => {
+            return Err(Failure::Invalid(format!(
+                "{target}: this system has no Unix sockets; use an address"
+            )));
+        }
+    };
+    Ok(Route::new(target, http))
 }
 
 /// Returns `true` if TLS failed.
@@ -118,55 +159,44 @@ impl Client {
     /// Makes a client whose requests fail after `timeout`.
     pub(crate) fn new(agent: &AgentAddress, timeout: Duration) -> Result<Self, Failure> {
         let plaintext = if agent.http_insecure { Plaintext::Anywhere } else { Plaintext::Here };
-        let given = agent.http.as_deref().map(|it| Target::parse(it, plaintext)).transpose()?;
-        let is_socket = given.as_ref().is_none_or(|it| matches!(it, Target::Socket(_)));
+        let given = agent.http.as_deref().map(|it| Target::parse_list(it, plaintext));
+        let given = given.transpose()?.unwrap_or_default();
+        let is_socket = matches!(given[..], [] | [Target::Socket(_)]);
         let found = (is_socket && agent.http_token_file.is_none()).then(Layout::find);
         let (setup, contact) = found.transpose()?.flatten().unzip();
         let contact = contact.filter(|contact| {
             let socket = Target::Socket(contact.socket.clone());
-            given.as_ref().is_none_or(|given| *given == socket) && contact.is_permitted()
+            given.iter().all(|given| *given == socket) && contact.is_permitted()
         });
-        let (target, token_file) = match contact {
-            Some(contact) => (Target::Socket(contact.socket), Some(contact.token_file)),
-            None => (
-                given.unwrap_or_else(|| Target::Url(format!("http://{}", endpoint::DEFAULT))),
-                agent.http_token_file.clone(),
-            ),
+        let (mut targets, token_file) = match contact {
+            Some(contact) => (vec![Target::Socket(contact.socket)], Some(contact.token_file)),
+            None => (given, agent.http_token_file.clone()),
         };
+        if targets.is_empty() {
+            targets.push(Target::Url(format!("http://{}", endpoint::DEFAULT)));
+        }
         let authorization = Arc::new(Mutex::new(authorization(token_file.as_deref())?));
-        let config =
-            Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
-        let config = config.build();
         let trust = agent.http_ca.as_deref().map(access::trust_unrevoked).transpose()?;
-        let http = match &target {
-            Target::Url(url) if url.starts_with("https:") => {
-                let Some(trust) = trust else {
-                    return Err(Failure::Invalid(format!(
-                        "no certificate is trusted for {target}; give --http-ca or MINGLE_HTTP_CA"
-                    )));
-                };
-                tls::agent(config, trust)
-            }
-            Target::Url(_) => config.into(),
-            #[cfg(unix)]
-            Target::Socket(path) => socket::agent(config, path),
-            #[cfg(not(unix))]
-            Target::Socket(_) => {
-                return Err(Failure::Invalid(format!(
-                    "{target}: this system has no Unix sockets; use an address"
-                )));
-            }
-        };
+        let routes = targets.into_iter().map(|target| route(target, trust.as_ref()));
+        let routes: Arc<[Route]> = routes.collect::<Result<_, _>>()?;
         Ok(Self {
-            http,
-            target,
+            http: routes[0].http.clone(),
+            target: routes[0].target.clone(),
+            routes,
             token_file,
             setup,
             authorization,
             timeout,
+            connect_within: None,
             deadline: None,
             reconnects: false,
+            is_backup: false,
         })
+    }
+
+    /// Returns a client whose requests fail after another time.
+    pub(crate) fn within(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
     }
 
     /// Returns a client whose requests and streams fail at the deadline at the latest.
@@ -214,7 +244,7 @@ impl Client {
     /// Limits the time for the whole response.
     fn limited<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
         let left = self.left().map_or(self.timeout, |left| left.min(self.timeout));
-        request.config().timeout_global(Some(left)).build()
+        request.config().timeout_global(Some(left)).timeout_connect(self.connect_within).build()
     }
 
     /// Returns the time until the deadline.
@@ -223,25 +253,28 @@ impl Client {
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.answer(self.send_get(path, &[]))
+        answer(self.send_get(path, &[])?)
     }
 
-    fn send_get(&self, path: &str, query: &[(&str, &str)]) -> Result<Response<Body>, Error> {
-        let request = || self.limited(self.http.get(self.url(path)));
-        self.send(request, |request| request.query_pairs(query.iter().copied()).call())
+    fn send_get(&self, path: &str, query: &[(&str, &str)]) -> Result<Accepted, Failure> {
+        self.call((Method::GET, path), |it| {
+            let request = || it.limited(it.http.get(it.url(path)));
+            it.send(request, |request| request.query_pairs(query.iter().copied()).call())
+        })
     }
 
     /// Sends a GET request, and fails unless it succeeds.
     pub(crate) fn check(&self, path: &str) -> Result<(), Failure> {
-        self.success(self.send_get(path, &[])).map(|_| ())
+        let (client, response) = self.send_get(path, &[])?;
+        client.body(response).map(drop)
     }
 
     /// Returns the agent's response for the members that match a query, ordered by name. The text
     /// was checked to be a JSON list of members.
     pub(crate) fn members(&self, query: &[(&str, &str)]) -> Result<String, Failure> {
-        let body = self.success(self.send_get("/v1/members", query))?;
-        let text = String::from_utf8(body).map_err(|_| self.not_an_agent())?;
-        serde_json::from_str::<Vec<MemberLike>>(&text).map_err(|_| self.not_an_agent())?;
+        let (client, response) = self.send_get("/v1/members", query)?;
+        let text = String::from_utf8(client.body(response)?).map_err(|_| client.not_an_agent())?;
+        serde_json::from_str::<Vec<MemberLike>>(&text).map_err(|_| client.not_an_agent())?;
         Ok(text)
     }
 
@@ -258,8 +291,9 @@ impl Client {
         path: &str,
         body: impl Serialize,
     ) -> Result<T, Failure> {
-        let request = || self.limited(self.http.post(self.url(path)));
-        self.answer(self.send(request, |request| request.send_json(&body)))
+        answer(self.call((Method::POST, path), |it| {
+            it.send(|| it.limited(it.http.post(it.url(path))), |request| request.send_json(&body))
+        })?)
     }
 
     /// Sends a body that is JSON already.
@@ -268,37 +302,37 @@ impl Client {
         path: &str,
         json: &str,
     ) -> Result<T, Failure> {
-        let request = || self.limited(self.http.post(self.url(path)));
-        self.answer(
-            self.send(request, |request| request.content_type("application/json").send(json)),
-        )
+        answer(self.call((Method::POST, path), |it| {
+            let request = || it.limited(it.http.post(it.url(path)));
+            it.send(request, |request| request.content_type("application/json").send(json))
+        })?)
     }
 
     pub(crate) fn put<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, Failure> {
-        let request = || self.limited(self.http.put(self.url(path)));
-        self.answer(self.send(request, |request| request.send(body)))
+        answer(self.call((Method::PUT, path), |it| {
+            it.send(|| it.limited(it.http.put(it.url(path))), |request| request.send(body))
+        })?)
     }
 
     pub(crate) fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        let request = || self.limited(self.http.delete(self.url(path)));
-        self.answer(self.send(request, |request| request.call()))
-    }
-
-    fn answer<T: DeserializeOwned>(
-        &self,
-        result: Result<Response<Body>, Error>,
-    ) -> Result<T, Failure> {
-        serde_json::from_slice(&self.success(result)?).map_err(|_| self.not_an_agent())
-    }
-
-    /// Returns the body of a successful response. Otherwise returns the agent's error.
-    fn success(&self, result: Result<Response<Body>, Error>) -> Result<Vec<u8>, Failure> {
-        self.body(self.accepted(result)?)
+        answer(self.call((Method::DELETE, path), |it| {
+            it.send(|| it.limited(it.http.delete(it.url(path))), |request| request.call())
+        })?)
     }
 
     /// Returns a successful response. Otherwise returns the agent's error.
-    fn accepted(&self, result: Result<Response<Body>, Error>) -> Result<Response<Body>, Failure> {
-        let response = result.map_err(|error| self.unreachable(&error))?;
+    fn accepted(
+        &self,
+        result: Result<Response<Body>, (Error, bool)>,
+    ) -> Result<Response<Body>, Failure> {
+        let response = result.map_err(|(error, is_sent)| match error {
+            Error::Timeout(_) if !is_sent => Failure::Unreachable(format!(
+                "the agent at {} did not respond to a connection attempt in time: see its log, \
+                 check the network, or select another agent with --http or MINGLE_HTTP",
+                self.target
+            )),
+            error => self.unreachable(&error),
+        })?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -350,6 +384,10 @@ impl Client {
             Error::Timeout(_) => format!(
                 "the agent at {target} did not respond {within}, and may still apply a change: \
                  see its log, or select another agent with --http or MINGLE_HTTP"
+            ),
+            Error::HostNotFound => format!(
+                "can't resolve the hostname of {target}: check the name in --http or MINGLE_HTTP, \
+                 and the DNS settings"
             ),
             Error::Io(error)
                 if error.kind() == ErrorKind::PermissionDenied

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use socket2::{Domain, SockAddr, Type};
 use ureq::config::Config;
-use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
 };
@@ -15,7 +14,7 @@ use ureq::{Agent, Error};
 
 /// Returns a client that sends every request to this socket. It ignores the host in the URL.
 pub(super) fn agent(config: Config, path: &Path) -> Agent {
-    Agent::with_parts(config, Socket(path.to_owned()), DefaultResolver::default())
+    super::dial::agent(config, Socket(path.to_owned()))
 }
 
 #[derive(Debug)]

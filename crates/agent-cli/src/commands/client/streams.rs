@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use serde::de::{self, DeserializeOwned, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
-use ureq::http::Response;
+use ureq::http::{Method, Response};
 use ureq::{Body, BodyReader, Error, RequestBuilder};
 
-use super::Client;
+use super::{Accepted, Client};
 use crate::api::StreamEvent;
 use crate::exit::Failure;
 use crate::output::Reader;
@@ -22,11 +22,13 @@ const SILENCE: Duration = Duration::from_secs(10);
 impl Client {
     /// Sends a GET request, and returns the events of its response as they arrive.
     pub(super) fn get_events(&self, path: &str) -> Result<Events, Failure> {
-        self.events(self.get_endless(path))
+        self.get_endless(path).map(events)
     }
 
-    fn get_endless(&self, path: &str) -> Result<Response<Body>, Error> {
-        self.send(|| self.endless(self.http.get(self.url(path))), |request| request.call())
+    fn get_endless(&self, path: &str) -> Result<Accepted, Failure> {
+        self.call((Method::GET, path), |it| {
+            it.send(|| it.endless(it.http.get(it.url(path))), |request| request.call())
+        })
     }
 
     /// Sends a POST request, and returns the events of its response as they arrive.
@@ -35,12 +37,10 @@ impl Client {
         path: &str,
         body: impl Serialize,
     ) -> Result<Events, Failure> {
-        let request = || self.endless(self.http.post(self.url(path)));
-        self.events(self.send(request, |request| request.send_json(&body)))
-    }
-
-    fn events(&self, result: Result<Response<Body>, Error>) -> Result<Events, Failure> {
-        Ok(Events { lines: self.reader(result)?, client: self.clone() })
+        let accepted = self.call((Method::POST, path), |it| {
+            it.send(|| it.endless(it.http.post(it.url(path))), |request| request.send_json(&body))
+        });
+        accepted.map(events)
     }
 
     /// Passes each item of a JSON list to `take` as it arrives, until the reader of stdout is gone.
@@ -49,15 +49,15 @@ impl Client {
         path: &str,
         take: impl FnMut(T) -> Result<Reader, Failure>,
     ) -> Result<(), Failure> {
-        let reader = self.reader(self.get_endless(path))?;
+        let (client, response) = self.get_endless(path)?;
         let mut stopped = None;
         let items = Items { take, stopped: &mut stopped, item: PhantomData };
-        let read = serde_json::Deserializer::from_reader(reader).deserialize_seq(items);
+        let read = serde_json::Deserializer::from_reader(reader(response)).deserialize_seq(items);
         stopped.unwrap_or_else(|| {
             read.map_err(|error| match error {
-                _ if error.is_io() => self.broken(&error.into()),
-                _ if error.is_eof() => self.lost(),
-                _ => self.not_an_agent(),
+                _ if error.is_io() => client.broken(&error.into()),
+                _ if error.is_eof() => client.lost(),
+                _ => client.not_an_agent(),
             })
         })
     }
@@ -66,7 +66,7 @@ impl Client {
     fn endless<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
         let pause = Some(self.pause());
         let config = request.config().timeout_global(self.left());
-        let config = config.timeout_resolve(pause).timeout_connect(pause);
+        let config = config.timeout_connect(self.connect_within.or(pause));
         config.timeout_per_write(pause).timeout_per_read(pause).build()
     }
 
@@ -75,15 +75,9 @@ impl Client {
         self.timeout.min(SILENCE) / 2
     }
 
-    fn reader(
-        &self,
-        result: Result<Response<Body>, Error>,
-    ) -> Result<BufReader<RetryingReader>, Failure> {
-        Ok(BufReader::new(RetryingReader(self.accepted(result)?.into_body().into_reader())))
-    }
-
     /// Returns the error for a response that could not be read to its end.
     fn broken(&self, error: &io::Error) -> Failure {
+        self.avoid();
         match timeout_of(error) {
             Some(Error::Timeout(ureq::Timeout::PerRead)) => Failure::Unreachable(format!(
                 "the agent at {} sent nothing for {:?}: it hangs, or the network is down",
@@ -94,6 +88,14 @@ impl Client {
             None => self.lost(),
         }
     }
+}
+
+fn events((client, response): Accepted) -> Events {
+    Events { lines: reader(response), client }
+}
+
+fn reader(response: Response<Body>) -> BufReader<RetryingReader> {
+    BufReader::new(RetryingReader(response.into_body().into_reader()))
 }
 
 fn timeout_of(error: &io::Error) -> Option<&Error> {
@@ -116,7 +118,8 @@ impl Read for RetryingReader {
 /// Parses server-sent events in the form that agents send: with one line of data each.
 pub(crate) struct Events {
     lines: BufReader<RetryingReader>,
-    client: Client,
+    /// The client for the agent that sends them.
+    pub(super) client: Client,
 }
 
 /// The longest line of an event, in bytes.

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use ureq::config::Config;
-use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport,
     TransportAdapter,
@@ -17,7 +16,7 @@ use ureq::{Agent, Error};
 /// Returns a client that encrypts every request with these settings.
 pub(super) fn agent(config: Config, trust: Arc<ClientConfig>) -> Agent {
     let connector = ().chain(TcpConnector::default()).chain(Tls(trust));
-    Agent::with_parts(config, connector, DefaultResolver::default())
+    super::dial::agent(config, connector)
 }
 
 #[derive(Debug)]

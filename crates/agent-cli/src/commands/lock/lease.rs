@@ -1,5 +1,5 @@
 //! A lease that this process renews over HTTP, and times with its own clock. It therefore ends in
-//! time if the agent hangs, and continues if the agent restarts.
+//! time if the agent hangs, and continues if the agent restarts or another one takes over.
 
 use std::io::{IsTerminal, Write};
 use std::thread;
@@ -49,12 +49,12 @@ impl Lease {
         let (sender, validity) =
             watch::channel((sent + Duration::from_millis(view.valid_ms), None));
         // A lease counts from the start of a renewal, so a slow renewal must not delay the next one.
-        for pause in [ttl / 5, ttl * 2 / 5] {
-            let (renewer, sender) = (Client::new(agent, ttl / 2)?, sender.clone());
+        for (pause, renewer) in [(ttl / 5, client.clone()), (ttl * 2 / 5, client.backup())] {
+            let (renewer, sender) = (renewer.within(ttl / 2), sender.clone());
             let (lock, lease) = (path.to_owned(), view.clone());
             thread::spawn(move || renew(&renewer, (&lock, &lease), pause, ttl, &sender));
         }
-        Ok(Self { view, ttl, client: Client::new(agent, release)?, validity })
+        Ok(Self { view, ttl, client: client.within(release), validity })
     }
 
     /// Returns the time that a command gets to end by itself while the lock is still held.
