@@ -99,7 +99,7 @@ impl Catalogue {
     pub fn offer(&mut self, now: Duration, offer: Offer) {
         let (local, announced) = (Arc::clone(&self.local), offer.announcement());
         self.with_list(now, &offer.list, |this| {
-            this.change(now, &local, |record| record.announced = announced);
+            this.change(now, &local, |record| record.announce(now, announced));
         });
         self.announcer.offer(offer);
     }
@@ -119,7 +119,9 @@ impl Catalogue {
             self.answering += usize::from(presence.answers());
             Record::new(ip, presence, now)
         });
-        let was_dead = !before.presence.is_live() && !self.isolation.excuses(&name);
+        let was_dead = !before.presence.is_live()
+            && !self.isolation.excuses(&name)
+            && !before.is_restarting(now);
         if presence.answers() {
             self.isolation.forget(&name);
         } else if before.presence.answers() {
@@ -143,8 +145,11 @@ impl Catalogue {
                 record.is_leaving = presence == Presence::Leaving;
             }
             (record.ip, record.tags) = (ip, (is_local || tag.is_some()).then(|| Arc::new(tags)));
+            if let Some(restart) = &mut record.restart {
+                restart.has_left = false;
+            }
             if !is_local {
-                record.announced = announced.flatten();
+                record.announce(now, announced.flatten());
             }
         });
         self.parted.remove(&name).into_iter().for_each(|hash| self.definitions.release(hash));
@@ -162,9 +167,19 @@ impl Catalogue {
 
     /// Removes the instances of a member that has left. Its definitions stay until it returns, or until
     /// [`Catalogue::remove_member`], so that a restart causes no requests.
+    ///
+    /// If the member has [announced a restart](Offer::with_restart), its instances stay until the deadline.
     pub fn handle_goodbye(&mut self, now: Duration, name: &str) {
         let Some((name, record)) = self.members.get_key_value(name) else { return };
         let (name, list) = (Arc::clone(name), record.shown.as_ref().map(|it| Arc::clone(&it.list)));
+        if record.is_restarting(now) && name != self.local {
+            self.answering -= usize::from(record.presence.answers());
+            self.isolation.forget(&name);
+            return self.change(now, &name, |record| {
+                record.presence = Presence::Ended;
+                record.restart.iter_mut().for_each(|restart| restart.has_left = true);
+            });
+        }
         self.remove_member(now, &name);
         if let Some(list) = list.filter(|_| name != self.local) {
             self.definitions.hold(&list);
@@ -262,7 +277,11 @@ impl Catalogue {
             names.extend(self.deadlines.pop_first().map(|(_, name)| name));
         }
         for name in names {
-            self.change(now, &name, |_| {});
+            if self.members.get(&name).is_some_and(|it| it.has_left() && !it.is_restarting(now)) {
+                self.handle_goodbye(now, &name);
+            } else {
+                self.change(now, &name, |_| {});
+            }
         }
         if let Some(offer) = self.announcer.poll(now) {
             self.counters.announcements += 1;
@@ -334,6 +353,12 @@ impl Catalogue {
         self.announcer.due().is_some()
     }
 
+    /// Returns `true` from a member's announcement of a restart until its return or its deadline.
+    #[must_use]
+    pub fn is_restarting(&self, now: Duration, member: &str) -> bool {
+        self.members.get(member).is_some_and(|record| record.is_restarting(now))
+    }
+
     /// Returns the state of being cut off, if this node is.
     #[must_use]
     pub fn cut_off(&self, now: Duration) -> Option<CutOff> {
@@ -393,6 +418,7 @@ impl Catalogue {
         let old = record.shown.as_ref().map(|it| Arc::clone(&it.list));
         let (was_missing, old_checks) = (record.missing(), record.checks().cloned());
         change(record);
+        record.update_restart(now);
         let shown = record.announced.as_ref().map(|announced| {
             self.definitions.get(announced.hash).map(|list| Shown::new(list, announced))
         });
@@ -410,7 +436,9 @@ impl Catalogue {
             was_missing.into_iter().for_each(|hash| self.fetches.forget(hash, name));
             record.missing().into_iter().for_each(|hash| self.fetches.want(now, hash, name));
         }
-        let later = record.deadlines().filter(|&at| at > now);
+        // Only `poll_output` removes a member whose restart is over, so it must still learn of that.
+        let is_over = record.has_left() && !record.is_restarting(now);
+        let later = record.deadlines().filter(|&at| at > now || is_over);
         self.deadlines.extend(later.map(|at| (at, Arc::clone(name))));
         let doubt = record.doubt(now, self.isolation.excuses(name));
         let has_failed = matches!(doubt, Some(Doubt::Suspect | Doubt::Dead));

@@ -61,6 +61,8 @@ pub enum Doubt {
     Outdated,
     /// The member is silent, but this node is [cut off](crate::CutOff), so its last status stays.
     CutOff,
+    /// The member has announced a restart, so its last status stays until it returns or its time is over.
+    Restarting,
 }
 
 impl Doubt {
@@ -68,7 +70,7 @@ impl Doubt {
     #[must_use]
     pub const fn status(self) -> Status {
         match self {
-            Self::CutOff => Status::Passing,
+            Self::CutOff | Self::Restarting => Status::Passing,
             Self::Suspect | Self::Outdated => Status::Warning,
             Self::Leaving => Status::Draining,
             Self::Dead => Status::Critical,
@@ -84,6 +86,7 @@ impl fmt::Display for Doubt {
             Self::Leaving => "its member is leaving",
             Self::Outdated => "its member has new definitions, which have not arrived here",
             Self::CutOff => "this is its last known status, because this node is cut off",
+            Self::Restarting => "this is its last known status, because its member is restarting",
         })
     }
 }

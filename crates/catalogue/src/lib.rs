@@ -39,6 +39,7 @@ mod instance;
 mod isolation;
 mod offer;
 mod record;
+mod restart;
 mod service;
 
 pub use catalogue::{Catalogue, Counters, Output};
@@ -51,4 +52,5 @@ pub use instance::{Doubt, Instance, Instances, Status};
 pub use isolation::{CutOff, MAX_CUT_OFF};
 pub use offer::{MAX_BYTES, MAX_SERVICES, Offer, OfferError};
 pub use record::{Member, Presence};
+pub use restart::MAX_RESTART;
 pub use service::Service;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::announcement::Announcement;
 use crate::definitions::List;
-use crate::{Check, MAX_CHECKS, Service, Status};
+use crate::{Check, MAX_CHECKS, MAX_RESTART, Service, Status};
 
 /// The most services of one member.
 pub const MAX_SERVICES: usize = 64;
@@ -19,6 +19,7 @@ pub struct Offer {
     statuses: Box<[Status]>,
     /// The statuses of its checks.
     checks: Box<[Status]>,
+    restart: Option<Duration>,
 }
 
 /// The reason why a member cannot offer these services.
@@ -87,17 +88,29 @@ impl Offer {
         }
         all.sort_by(|(one, _), (other, _)| one.id.cmp(&other.id));
         let (checks, statuses): (Vec<_>, Vec<_>) = all.into_iter().unzip();
-        Self::of(self.list.with_checks(checks), self.statuses, statuses.into())
+        let offer = Self::of(self.list.with_checks(checks), self.statuses, statuses.into())?;
+        Ok(offer.with_restart(self.restart))
+    }
+
+    /// Announces a restart, for which other members keep these instances. `None` ends it.
+    ///
+    /// The time is rounded up to seconds, and limited to [`MAX_RESTART`]. Zero begins no restart, but
+    /// continues that of the member's previous run, whose instances then stay instead of these.
+    #[must_use]
+    pub fn with_restart(self, grace: Option<Duration>) -> Self {
+        let seconds = |grace: Duration| grace.as_secs() + u64::from(grace.subsec_nanos() > 0);
+        let restart = grace.map(|grace| Duration::from_secs(seconds(grace.min(MAX_RESTART))));
+        Self { restart, ..self }
     }
 
     fn of(list: List, statuses: Box<[Status]>, checks: Box<[Status]>) -> Result<Self, OfferError> {
         if list.bytes.len() > MAX_BYTES {
             return Err(OfferError::TooLong(list.bytes.len()));
         }
-        Ok(Self { list: Arc::new(list), statuses, checks })
+        Ok(Self { list: Arc::new(list), statuses, checks, restart: None })
     }
 
-    /// Returns the tag that announces it, or `None` if it has no services and no checks.
+    /// Returns the tag that announces it, or `None` if it has no services, checks or restart.
     #[must_use]
     pub fn tag(&self) -> Option<String> {
         self.announcement().map(|announcement| announcement.to_string())
@@ -109,11 +122,12 @@ impl Offer {
     }
 
     pub(crate) fn announcement(&self) -> Option<Announcement> {
-        let Self { list, statuses, checks } = self.clone();
-        (statuses.len() + checks.len() > 0).then_some(Announcement {
+        let Self { list, statuses, checks, restart } = self.clone();
+        (statuses.len() + checks.len() > 0 || restart.is_some()).then_some(Announcement {
             hash: list.hash,
             statuses,
             checks,
+            restart,
         })
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::announcement::Announcement;
 use crate::definitions::List;
 use crate::isolation::PATIENCE;
+use crate::restart::Restart;
 use crate::{Checks, Doubt, Hash, Instance, Status};
 
 /// A member as membership sees it now.
@@ -78,6 +79,8 @@ pub(crate) struct Record {
     pub(crate) shown: Option<Shown>,
     /// The time since which `shown` differs from `announced`.
     pub(crate) behind_since: Option<Duration>,
+    /// In a box, because few members have one.
+    pub(crate) restart: Option<Box<Restart>>,
 }
 
 #[derive(Debug)]
@@ -107,6 +110,42 @@ impl Record {
             announced: None,
             shown: None,
             behind_since: None,
+            restart: None,
+        }
+    }
+
+    /// Takes the member's present tag.
+    pub(crate) fn announce(&mut self, now: Duration, new: Option<Announcement>) {
+        let is_restarting = self.is_restarting(now);
+        match (new.as_ref().and_then(|it| it.restart), &mut self.restart) {
+            (Some(Duration::ZERO), Some(restart)) if is_restarting => {
+                restart.successor = new;
+                return;
+            }
+            (None | Some(Duration::ZERO), _) => self.restart = None,
+            (Some(_), Some(restart)) => restart.successor = None,
+            // The tag of a silent member can be of any age.
+            (Some(_), None) if !self.presence.answers() => {}
+            (Some(grace), None) => self.restart = Some(Box::new(Restart::new(now + grace))),
+        }
+        self.announced = new;
+    }
+
+    pub(crate) fn is_restarting(&self, now: Duration) -> bool {
+        self.restart.as_ref().is_some_and(|restart| now < restart.deadline)
+    }
+
+    /// Returns `true` if it has left, and stays only for its restart.
+    pub(crate) fn has_left(&self) -> bool {
+        self.restart.as_ref().is_some_and(|restart| restart.has_left)
+    }
+
+    /// Lets a successor's tag count once the deadline has passed.
+    pub(crate) fn update_restart(&mut self, now: Duration) {
+        let over =
+            self.restart.take_if(|it| it.deadline <= now && it.successor.is_some() && !it.has_left);
+        if let Some(restart) = over {
+            self.announced = restart.successor;
         }
     }
 
@@ -119,12 +158,14 @@ impl Record {
     /// Returns the times at which its doubt can change by itself.
     pub(crate) fn deadlines(&self) -> impl Iterator<Item = Duration> + use<> {
         let silent = (!self.presence.answers()).then(|| self.since + PATIENCE);
-        silent.into_iter().chain(self.behind_since.map(|since| since + OUTDATED))
+        let restart = self.restart.as_ref().map(|restart| restart.deadline);
+        silent.into_iter().chain(self.behind_since.map(|since| since + OUTDATED)).chain(restart)
     }
 
     pub(crate) fn doubt(&self, now: Duration, is_excused: bool) -> Option<Doubt> {
         let is_outdated = self.behind_since.is_some_and(|since| since + OUTDATED <= now);
         match self.presence {
+            _ if self.is_restarting(now) => Some(Doubt::Restarting),
             Presence::Silent | Presence::Ended if !is_excused => Some(Doubt::Dead),
             _ if self.is_leaving => Some(Doubt::Leaving),
             Presence::Silent | Presence::Ended => Some(Doubt::CutOff),

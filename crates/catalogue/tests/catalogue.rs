@@ -560,3 +560,61 @@ fn the_statuses_of_checks_travel_in_the_tag_and_change_only_their_instances() {
     assert_eq!(listed(&script), "d warning, b passing, c critical");
     assert_eq!(script.fetches.len(), 1);
 }
+
+fn restarting(offer: Offer, seconds: u64) -> Offer {
+    offer.with_restart(Some(Duration::from_secs(seconds)))
+}
+
+#[test]
+fn a_restart_keeps_the_last_statuses_until_its_deadline() {
+    let mut script = Script::new(4);
+    let [healthy, failing] = [Passing, Critical].map(|status| restarting(web(80, status), 60));
+    assert!(healthy.tag().unwrap().ends_with(".p..r60"));
+    script.announce(0, Leaving, &healthy);
+    script.here.handle_goodbye(script.now, "m0");
+    for presence in [Alive, Suspect, Ended, Ended] {
+        script.announce(1, presence, &healthy);
+    }
+    script.announce(2, Leaving, &healthy);
+    script.announce(2, Leaving, &failing);
+    // This node has never seen it alive with that tag, which may be old.
+    script.announce(3, Silent, &healthy);
+    script.wait(59);
+    assert_eq!(script.statuses(), "ppcc");
+    script.announce(1, Ended, &healthy);
+    script.here.handle_goodbye(script.now, "m0");
+    script.wait(1);
+    assert_eq!(script.statuses(), "ccc");
+    assert!(script.here.instances("web").iter().all(|it| &*it.member != "m0"));
+    script.announce(1, Alive, &healthy);
+    script.announce(1, Ended, &healthy);
+    assert_eq!(script.statuses(), "ccc", "the same tag begins no second restart");
+}
+
+#[test]
+fn a_successor_ends_a_restart_unless_it_asks_to_continue_it() {
+    let mut script = Script::new(4);
+    let nothing = || Offer::new([]).unwrap();
+    let (unready, other) = (restarting(nothing(), 0), web(81, Critical));
+    script.publish(&unready);
+    for member in 0..4 {
+        script.announce(member, Leaving, &restarting(web(80, Passing), 60));
+        script.here.handle_goodbye(script.now, &format!("m{member}"));
+        script.announce(member, Alive, &unready);
+    }
+    assert_eq!((script.statuses().as_str(), script.fetches.len()), ("pppp", 1));
+    script.announce(0, Alive, &nothing());
+    script.announce(1, Alive, &other);
+    assert_eq!(script.statuses(), "ppp", "the old definitions stay until the new ones arrive");
+    script.publish(&other);
+    script.here.handle_goodbye(script.now, "m3");
+    script.wait(59);
+    assert_eq!(script.statuses(), "cpp");
+    script.wait(2);
+    assert_eq!(script.statuses(), "c");
+
+    // Its next restart has its own deadline.
+    script.announce(1, Leaving, &restarting(web(80, Passing), 60));
+    script.wait(59);
+    assert_eq!(script.statuses(), "p");
+}

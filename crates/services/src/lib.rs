@@ -68,7 +68,7 @@ mod zones;
 
 pub use mingle_catalogue::{
     Check, Checks, ConsulFields, Counters, CutOff, Doubt, Endpoint, Instance, Instances, MAX_BYTES,
-    MAX_CHECKS, MAX_CUT_OFF, MAX_SERVICES, OfferError, Service, Status,
+    MAX_CHECKS, MAX_CUT_OFF, MAX_RESTART, MAX_SERVICES, OfferError, Service, Status,
 };
 pub use services::{Error, Services};
 pub use watch::{Changes, Watch};

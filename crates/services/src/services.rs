@@ -159,6 +159,61 @@ impl Services {
         self.change(|own| own.remove(id).map(drop).ok_or_else(|| Error::Unknown(id.to_owned())))
     }
 
+    /// Asks all members to keep this node's instances with their last status while it restarts, for at
+    /// most `grace`. The limit is [`MAX_RESTART`](crate::MAX_RESTART), and members before mingle 0.6 ignore it.
+    ///
+    /// Use this if the services outlive the process that offers them. The restart ends when a node with
+    /// this name returns. If that node needs time to learn its services, it announces a restart of zero
+    /// before it joins, which continues the running one until [`Services::end_restart`].
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # use mingle_services::{Service, Services, Status};
+    /// # let cluster = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await?;
+    /// let services = Services::open(&cluster);
+    /// services.offer(Service::new("db", 5432), Status::Passing)?;
+    ///
+    /// services.announce_restart(Duration::from_secs(60))?;
+    /// services.announced().await?;
+    /// cluster.leave().await?;
+    /// assert!(services.pick("db").is_some());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node's tags have no room, or if it has stopped.
+    pub fn announce_restart(&self, grace: Duration) -> Result<(), Error> {
+        self.set_restart(Some(grace))
+    }
+
+    /// Ends the restart that this node has announced, so that its present services count.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node has stopped.
+    pub fn end_restart(&self) -> Result<(), Error> {
+        self.set_restart(None)
+    }
+
+    fn set_restart(&self, grace: Option<Duration>) -> Result<(), Error> {
+        let mut state = self.shared.lock();
+        let (offer, own) =
+            (state.offer.clone().map_or_else(|| Offer::new([]), Ok)?, state.own.clone());
+        let before = std::mem::replace(&mut state.restart, grace);
+        self.set(&mut state, offer, own).inspect_err(|_| state.restart = before)
+    }
+
+    /// Returns `true` from a member's [announcement of a restart](Services::announce_restart) until its
+    /// return or its deadline.
+    #[must_use]
+    pub fn is_restarting(&self, member: &str) -> bool {
+        self.shared.lock().catalogue.is_restarting(self.shared.now(), member)
+    }
+
     /// Waits until the last change of this node's services is on its way to all members. The wait is up
     /// to a second if there were several.
     ///
@@ -366,12 +421,13 @@ impl Services {
         if let Some((id, _)) = unreachable.filter(|_| shared.cluster.local().url().is_some()) {
             return Err(Error::NoAddress(id.clone()));
         }
+        let (plain, offer) = (offer.clone(), offer.with_restart(state.restart));
         // Only a longer tag can fail to fit. A status must change even if the tags are full.
         let length = state.wanted.as_ref().map_or(0, String::len);
         if let Some(tag) = offer.tag().filter(|tag| tag.len() > length) {
             shared.tag.check(&shared.cluster, &tag)?;
         }
-        (state.own, state.wanted) = (own, offer.tag());
+        (state.own, state.offer, state.wanted) = (own, Some(plain), offer.tag());
         state.catalogue.offer(shared.now(), offer);
         shared.wake.notify_one();
         Ok(())

@@ -11,7 +11,7 @@ use mingle::shutdown::Participant;
 use mingle::sync::lock;
 use mingle::tags::HiddenTag;
 use mingle::{Cluster, Member, State as Belief};
-use mingle_catalogue::{Catalogue, Instance, Instances, Presence, Service, Status};
+use mingle_catalogue::{Catalogue, Instance, Instances, Offer, Presence, Service, Status};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -37,6 +37,10 @@ pub(crate) struct State {
     pub(crate) catalogue: Catalogue,
     /// The services of this node, by id.
     pub(crate) own: BTreeMap<String, (Service, Status)>,
+    /// Their last offer, without the restart.
+    pub(crate) offer: Option<Offer>,
+    /// The grace period of the restart that this node announces.
+    pub(crate) restart: Option<Duration>,
     /// The tag that was set last, or the reason why that failed.
     pub(crate) announced: Result<Option<String>, MetaError>,
     /// The tag for `own`.
@@ -64,6 +68,8 @@ impl Shared {
         let state = State {
             catalogue: Catalogue::new(cluster.name(), cluster.local().address().ip(), version),
             own: BTreeMap::new(),
+            offer: None,
+            restart: None,
             announced: Ok(None),
             wanted: None,
             picks: version,
