@@ -385,7 +385,7 @@ pub struct AgentArgs {
     pub(crate) otlp_endpoint: Option<String>,
     /// Leave the cluster gracefully on SIGINT
     ///
-    /// A graceful leave takes at most 6 s, and other members then list this member as left. With
+    /// A graceful leave takes at most 10 s, and other members then list this member as left. With
     /// false, the agent stops immediately and is declared dead. Use false together with --state on
     /// machines that only restart.
     #[arg(

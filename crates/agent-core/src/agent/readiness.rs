@@ -2,6 +2,7 @@
 
 use mingle::Cluster;
 
+use super::services::handover;
 use super::{Agent, moved};
 use crate::advice::Advice;
 use crate::error::{Code, Error};
@@ -25,6 +26,10 @@ impl Agent {
                 "the cluster ignores this agent and its writes, because the node at {at} has the \
                  same name; restart this agent with another --name"
             );
+            return Err(Error::new(Code::NotJoined, detail));
+        }
+        if self.offers.awaits_handover() && handover::has_company(&self.cluster) {
+            let detail = "the agent is collecting its registrations from other agents; try again";
             return Err(Error::new(Code::NotJoined, detail));
         }
         if self.stores.is_behind() {

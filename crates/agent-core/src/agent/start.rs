@@ -17,6 +17,8 @@ impl Agent {
         spawn(doctor::answer(Arc::clone(self)));
         spawn(findings::sample(Arc::clone(self)));
         spawn(Arc::clone(&self.offers).run());
+        spawn(services::handover::keep(&self.cluster, self.catalogue.services.clone()));
+        spawn(services::handover::collect(self.cluster.clone(), Arc::clone(&self.offers)));
         spawn(services::why::answer(&self.cluster, Arc::clone(&self.offers)));
     }
 }

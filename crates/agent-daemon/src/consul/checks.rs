@@ -45,8 +45,9 @@ const fn word(status: Status) -> &'static str {
 
 /// Returns the checks of an instance's member, as far as they count for the instance.
 pub(super) fn of_its_node(instance: &Instance, index: u64) -> Vec<Value> {
-    let doubt =
-        instance.doubt.filter(|it| matches!(it, Doubt::Suspect | Doubt::Dead | Doubt::CutOff));
+    let doubt = instance.doubt.filter(|it| {
+        matches!(it, Doubt::Suspect | Doubt::Dead | Doubt::CutOff | Doubt::Restarting)
+    });
     let output = doubt.map_or_else(|| "its member is alive".to_owned(), |it| it.to_string());
     let listed = instance.checks().into_iter().flatten().filter(|it| it.0.service.is_none());
     node(&instance.member, (doubt.map_or(Status::Passing, Doubt::status), &output), listed, index)

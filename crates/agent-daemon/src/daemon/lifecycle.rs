@@ -35,7 +35,7 @@ use crate::listener::{self, Connections};
 use crate::mdns::Discovery;
 use crate::settings::cli::AgentArgs;
 use crate::settings::endpoint::{self, ListenAddress};
-use crate::settings::plan::{Advertised, LeaveOnSignal, Plan, Recording};
+use crate::settings::plan::{Advertised, Plan, Recording};
 use crate::task::spawn;
 use crate::{output, secrets};
 
@@ -131,9 +131,10 @@ async fn serve(
         ending = stop_requested(&agent.cluster, &mut signals, requests) => ending,
         never = reload_on_hangup(&agent, &mut hangups) => match never {},
     };
+    let has_signal = matches!(ending, Ending::Signal(_));
     let result = tokio::select! {
-        result = end(ending, plan.leave_on_signal, &agent, server, exporting) => result,
-        second = signals.next() => {
+        result = end(ending, plan, &agent, server, exporting) => result,
+        second = second_signal(&mut signals, has_signal) => {
             warn!(
                 target: TARGET,
                 signal = second.as_str(), "received a second signal, exiting immediately"
@@ -144,6 +145,15 @@ async fn serve(
     };
     contact.stop().await;
     result
+}
+
+/// Waits for a user who insists. A supervisor sends its usual signal even after `mingle leave`.
+async fn second_signal(signals: &mut Signals, has_first: bool) -> Signal {
+    if !has_first {
+        let signal = signals.next().await.as_str();
+        info!(target: TARGET, signal, "already stopping; another signal ends the agent immediately");
+    }
+    signals.next().await
 }
 
 /// Opens the parts of the core on a node that has started.
@@ -163,6 +173,9 @@ async fn open(
     base.catalogue.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
     if let Some(percent) = plan.services.prefer_zone {
         base.catalogue.prefer_zone(percent);
+    }
+    if !plan.services.keep_services.is_zero() {
+        base.offers.expect_handover();
     }
     base.offers.open(&plan.offers)?;
     // After a quick restart, the other members must not see the node without its services.
@@ -338,7 +351,7 @@ async fn stop_requested(
 
 async fn end(
     ending: Ending,
-    leave_on_signal: LeaveOnSignal,
+    plan: &Plan,
     agent: &Agent,
     server: Server,
     exporting: Option<Exporting>,
@@ -346,27 +359,33 @@ async fn end(
     supervisor::stopping();
     let began = Instant::now();
     let cluster = &agent.cluster;
+    let grace = plan.services.keep_services;
+    // After `mingle leave --announce`, the signal only completes a departure.
+    if matches!(ending, Ending::Signal(_)) && !grace.is_zero() && !cluster.local().is_leaving() {
+        agent.announce_restart(grace).await;
+    }
+    let leave = async || leave(cluster, LEAVE_TIMEOUT.saturating_sub(began.elapsed())).await;
     let result = match ending {
-        Ending::Signal(signal) if !signal.makes_agent_leave(leave_on_signal) => {
+        Ending::Signal(signal) if !signal.makes_agent_leave(plan.leave_on_signal) => {
             info!(target: TARGET, signal = signal.as_str(), "stopping without leaving the cluster");
             Ok(ExitCode::SUCCESS)
         }
         Ending::Signal(signal) => {
             info!(target: TARGET, signal = signal.as_str(), "leaving the cluster");
-            leave(cluster).await;
+            leave().await;
             Ok(ExitCode::SUCCESS)
         }
         Ending::Requested(answer) => {
             info!(target: TARGET, "leaving the cluster, as requested");
             // The client may have disconnected.
-            let _ = answer.send(leave(cluster).await);
+            let _ = answer.send(leave().await);
             Ok(ExitCode::SUCCESS)
         }
         Ending::Stopped => Err(Failure::Failed("the node has stopped; see its log".to_owned())),
         Ending::Failed(failure) => {
             // Without other members, there is no one to notify.
             if cluster.members().len() > 1 {
-                leave(cluster).await;
+                leave().await;
             }
             Err(failure)
         }
@@ -390,13 +409,13 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for everything before the last export.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(21);
 
-async fn leave(cluster: &Cluster) -> LeaveAnswer {
-    leave_and_wait(cluster).instrument(info_span!(target: TARGET, "leave")).await
+async fn leave(cluster: &Cluster, within: Duration) -> LeaveAnswer {
+    leave_and_wait(cluster, within).instrument(info_span!(target: TARGET, "leave")).await
 }
 
 /// The node keeps running afterwards, because the last handlers need it.
-async fn leave_and_wait(cluster: &Cluster) -> LeaveAnswer {
-    let report = cluster.leave_within(LEAVE_TIMEOUT).await;
+async fn leave_and_wait(cluster: &Cluster, within: Duration) -> LeaveAnswer {
+    let report = cluster.leave_within(within).await;
     let confirmed: Vec<_> = report.confirmed.iter().map(ToString::to_string).collect();
     let (mut error, mut unfinished) = (None, Vec::new());
     for step in report.unfinished {

@@ -260,3 +260,17 @@ fn a_flood_does_not_drop_the_event_of_another_sender_and_is_a_finding() {
     folder.touch("go");
     assert_eq!(folder.lines("handled", 3)[..3], ["report", "report", "deploy"]);
 }
+
+#[test]
+fn the_first_signal_after_a_leave_lets_handlers_finish() {
+    let folder = Folder::new();
+    let handler = folder.handler("user:deploy", &format!("echo > began; {GATE}; echo > finished"));
+    let mut agent = Agent::start("a", &["--on", &handler]);
+    agent.ask(&["event", "deploy"]);
+    folder.lines("began", 1);
+    agent.ask(&["leave"]);
+    agent.signal("-TERM");
+    agent.wait_for_log("already stopping");
+    folder.touch("go");
+    assert_eq!((agent.exit_code(), &*folder.read("finished")), (Some(0), "\n"));
+}

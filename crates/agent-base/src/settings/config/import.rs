@@ -44,7 +44,7 @@ const UNEQUAL: [(&[&str], &str); 13] = [
         "it keeps trying, with backoff",
     ),
     (&["tombstone_timeout"], "reap_time applies to members that have left too"),
-    (&["broadcast_timeout"], "leaving takes at most 6 s"),
+    (&["broadcast_timeout"], "leaving takes at most 10 s"),
     (
         &["user_event_size_limit", "query_size_limit", "query_response_size_limit"],
         "it sends Serf agents 512 bytes in an event, and 1024 in a query or a response",

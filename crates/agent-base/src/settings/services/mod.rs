@@ -12,11 +12,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use mingle_services::Service;
+use mingle_services::{MAX_RESTART, Service};
 
 pub use self::definition::{Definition, Definitions, NodeCheck, Source, check_together};
 use crate::exit::Failure;
-use crate::settings::timing::time;
+use crate::settings::timing::{time, time_without_months};
 use crate::settings::{endpoint, heading};
 
 /// The settings for services.
@@ -55,6 +55,22 @@ pub struct ServiceArgs {
         help_heading = heading::SERVICES
     )]
     pub prefer_zone: Option<u8>,
+    /// Keep this agent's services in DNS while it restarts, for at most this time, such as 2m
+    ///
+    /// On SIGTERM or SIGINT, the agent announces a restart. Other agents then keep its instances with
+    /// their last status, and return its registrations even if it has lost its state directory. No
+    /// health check runs meanwhile. `mingle leave` still removes the instances immediately. The
+    /// limit is 10m, and 0s turns it off.
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "MINGLE_KEEP_SERVICES",
+        default_value = "0s",
+        value_parser = keep_services,
+        hide_short_help = true,
+        help_heading = heading::SERVICES
+    )]
+    pub keep_services: Duration,
     /// Serve DNS on this address, such as 127.0.0.1:8600
     ///
     /// The agent resolves service and member names. A port alone means the loopback address. DNS is
@@ -116,6 +132,13 @@ pub struct ServiceArgs {
     pub consul_datacenter: String,
 }
 
+fn keep_services(text: &str) -> Result<Duration, String> {
+    let grace = time_without_months(text.trim())?;
+    (grace <= MAX_RESTART).then_some(grace).ok_or_else(|| {
+        "the limit is 10m, because no health check runs meanwhile; write it as 2m".to_owned()
+    })
+}
+
 const DOMAIN: &str = "mingle";
 const DATACENTER: &str = "dc1";
 
@@ -126,6 +149,7 @@ impl ServiceArgs {
             service: Vec::new(),
             service_file: Vec::new(),
             prefer_zone: None,
+            keep_services: Duration::ZERO,
             dns: Some(address),
             dns_domain: DOMAIN.to_owned(),
             dns_ttl: 0,

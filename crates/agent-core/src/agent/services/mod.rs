@@ -4,6 +4,7 @@ mod attempts;
 mod catalogue;
 mod damping;
 mod grpc;
+pub mod handover;
 mod lookup;
 mod monitor;
 mod offers;

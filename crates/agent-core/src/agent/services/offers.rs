@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,8 +14,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
+use super::handover::Parcel;
 use super::monitor::Monitor;
-use super::results::ResultFile;
+use super::results::{ResultFile, Results};
 use super::saved::{self, Saved};
 use super::table::{Drain, NodeMonitor, Offer, OwnCheck, Table};
 use super::{Catalogue, TARGET};
@@ -39,6 +41,10 @@ pub struct Offers {
     /// The reason why the file lacks the last changes.
     unsaved: Mutex<Option<Advice>>,
     results: Option<ResultFile>,
+    /// `true` until the agent has asked other agents for the registrations of its predecessor.
+    awaits_handover: AtomicBool,
+    /// The predecessor's results, while its checks are being started.
+    inherited: Mutex<Results>,
     /// The reason why the list of checks does not fit beside the services.
     unlisted: Mutex<Option<Advice>>,
 }
@@ -65,6 +71,8 @@ impl Offers {
             written: Mutex::default(),
             unsaved: Mutex::default(),
             results,
+            awaits_handover: AtomicBool::default(),
+            inherited: Mutex::default(),
             unlisted: Mutex::default(),
         })
     }
@@ -73,16 +81,8 @@ impl Offers {
     pub fn open(&self, settings: &Definitions) -> Result<(), Failure> {
         let path = self.file.as_ref().map(|file| lock(file).clone()).unwrap_or_default();
         let saved = self.file.as_ref().map(|_| Saved::read(&path)).transpose()?.unwrap_or_default();
-        let restored = |mut given: ServiceDefinition| {
-            // The saved status is from the time of the request, and may be outdated.
-            given.checks.iter_mut().flatten().for_each(|check| check.status = None);
-            requested(given)
-        };
-        let added = saved.services.into_iter().map(restored).collect::<Result<Vec<_>, _>>();
-        let added = added.map_err(|error| saved::refusal(&path, &error.detail))?;
-        let restored = |given| requested_check(CheckDefinition { status: None, ..given });
-        let checks = saved.node_checks.into_iter().map(restored).collect::<Result<Vec<_>, _>>();
-        let checks = checks.map_err(|error| saved::refusal(&path, &error.detail))?;
+        let (added, checks) =
+            restored(&saved).map_err(|error| saved::refusal(&path, &error.detail))?;
         let has_added = !added.is_empty() || !checks.is_empty();
         let result = self.change(|table| {
             added.into_iter().for_each(|it| self.insert(table, it, Source::Request));
@@ -97,6 +97,67 @@ impl Offers {
         });
         result.map_err(|Error { detail, .. }| {
             if has_added { saved::refusal(&path, &detail) } else { Failure::Invalid(detail) }
+        })
+    }
+
+    /// Makes other members keep the predecessor's instances until [`Offers::take_over`], unless the state
+    /// directory has survived. Call it before the node speaks.
+    pub fn expect_handover(&self) {
+        let has_file = self.file.as_ref().is_some_and(|file| lock(file).exists());
+        let awaits = !has_file && self.services.announce_restart(Duration::ZERO).is_ok();
+        self.awaits_handover.store(awaits, Ordering::Relaxed);
+    }
+
+    pub(crate) fn awaits_handover(&self) -> bool {
+        self.awaits_handover.load(Ordering::Relaxed)
+    }
+
+    /// Returns the state for a successor, and rejects all further changes.
+    pub(super) fn hand_over(&self) -> Parcel {
+        let mut table = lock(&self.table);
+        table.is_handed_over = true;
+        Parcel { saved: table.to_save().text(), results: table.results(|it| !it.is_pending()) }
+    }
+
+    /// Adds the predecessor's registrations, if there are any, and ends its restart.
+    pub(super) async fn take_over(self: &Arc<Self>, parcel: Option<Parcel>) {
+        if let Some(Parcel { saved, results }) = parcel {
+            *lock(&self.inherited) = results;
+            let saved = Saved::parse(saved.as_bytes()).map_err(Error::invalid);
+            match saved.and_then(|saved| self.inherit(&saved)) {
+                Ok(count) => {
+                    info!(target: TARGET, count, "took back the registrations from before the restart")
+                }
+                Err(Error { detail, .. }) => {
+                    warn!(target: TARGET, why = detail, "can't take back the registrations from before the restart; repeat them");
+                }
+            }
+            lock(&self.inherited).clear();
+            // A failure is a warning, and the write is repeated.
+            let _ = self.commit().await;
+        }
+        let monitors = lock(&self.table).monitors().cloned().collect();
+        self.announce_first_results(monitors).await;
+        // This fails only if the node has stopped.
+        let _ = self.services.end_restart();
+        self.awaits_handover.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns the number of services that it has added. The settings and newer requests win.
+    fn inherit(&self, saved: &Saved) -> Result<usize, Error> {
+        let (mut added, mut checks) = restored(saved)?;
+        self.change(|table| {
+            added.retain(|it| !table.services.contains_key(&it.service.id));
+            checks.retain(|it| !table.node_checks.contains_key(&it.check.id));
+            let count = added.len();
+            added.into_iter().for_each(|it| self.insert(table, it, Source::Request));
+            checks.into_iter().for_each(|it| self.insert_node_check(table, it, Source::Request));
+            for (id, offer) in table.services.iter_mut().filter(|(_, it)| it.drain.is_none()) {
+                offer.drain = saved.drained.get(id).map(|reason| Drain::new(reason));
+            }
+            table.maintenance =
+                table.maintenance.take().or_else(|| saved.maintenance.as_deref().map(Drain::new));
+            Ok(count)
         })
     }
 
@@ -313,7 +374,7 @@ impl Offers {
 
     /// Drains all services, also later ones, or ends that with `None`.
     pub async fn drain_node(self: &Arc<Self>, reason: Option<&str>) -> Result<(), Error> {
-        let restarted = self.change(|table| {
+        let restarted = self.request(|table| {
             let before = table.clone();
             Drain::set(&mut table.maintenance, reason);
             Ok(table.restart_resumed_checks(&before))
@@ -331,7 +392,7 @@ impl Offers {
         given: Option<CheckDefinition>,
     ) -> Result<(), Error> {
         let new = given.map(requested_check).transpose()?;
-        self.change(|table| {
+        self.request(|table| {
             if let Some(old) = table.node_checks.get(id) {
                 if old.source == Source::Settings {
                     return Err(of_settings(&format!("the check {id:?}"), ""));
@@ -441,7 +502,7 @@ impl Offers {
         id: &str,
         change: impl FnOnce(&mut Table) -> Result<(), Error>,
     ) -> Result<OfferView, Error> {
-        let (offer, is_new, restarted) = self.change(|table| {
+        let (offer, is_new, restarted) = self.request(|table| {
             let before = table.clone();
             change(table)?;
             let restarted = table.restart_resumed_checks(&before);
@@ -480,6 +541,17 @@ impl Offers {
     fn announce(&self) {
         // No client waits for the result, and the next change offers all services again.
         let _ = self.offer(&lock(&self.table));
+    }
+
+    /// Makes a client's change, unless it would be lost in the restart.
+    fn request<T>(&self, change: impl FnOnce(&mut Table) -> Result<T, Error>) -> Result<T, Error> {
+        self.change(|table| {
+            if table.is_handed_over {
+                let detail = "the agent is restarting; repeat the request when it is back";
+                return Err(Error::new(Code::Stopping, detail));
+            }
+            change(table)
+        })
     }
 
     /// Changes a copy of the table, and keeps that if it can be offered.
@@ -551,8 +623,9 @@ impl Offers {
         address: &Endpoint,
         first: Option<Status>,
     ) -> Arc<Monitor> {
+        let inherited = lock(&self.inherited).remove(&check.id);
         let last =
-            self.results.as_ref().filter(|_| first.is_none()).and_then(|it| it.get(&check.id));
+            inherited.or_else(|| self.results.as_ref()?.get(&check.id)).filter(|_| first.is_none());
         let first = first.unwrap_or(check.first);
         Monitor::start(check.clone(), address.clone(), first, last, &self.changed).into()
     }
@@ -621,6 +694,20 @@ impl Offers {
         });
         writing.await.expect("writing a file does not panic")
     }
+}
+
+/// Returns the services and the checks of the node that requests had added before a restart.
+fn restored(saved: &Saved) -> Result<(Vec<Definition>, Vec<NodeCheck>), Error> {
+    // The saved status is from the time of the request, and may be outdated.
+    let service = |mut given: ServiceDefinition| {
+        given.checks.iter_mut().flatten().for_each(|check| check.status = None);
+        requested(given)
+    };
+    let check = |given| requested_check(CheckDefinition { status: None, ..given });
+    Ok((
+        saved.services.iter().cloned().map(service).collect::<Result<_, _>>()?,
+        saved.node_checks.iter().cloned().map(check).collect::<Result<_, _>>()?,
+    ))
 }
 
 fn requested(given: ServiceDefinition) -> Result<Definition, Error> {

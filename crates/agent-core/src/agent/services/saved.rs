@@ -51,18 +51,21 @@ struct Newer {
 impl Saved {
     /// Reads the file. A missing one has no services.
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let content = match fs::read(path) {
-            Ok(content) => content,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
-            Err(error) => return Err(refusal(path, &output::reason(&error))),
-        };
+        match fs::read(path) {
+            Ok(content) => Self::parse(&content).map_err(|why| refusal(path, &why)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) => Err(refusal(path, &output::reason(&error))),
+        }
+    }
+
+    pub(super) fn parse(content: &[u8]) -> Result<Self, String> {
         let File { version, mut services, drained, mut newer } =
-            serde_json::from_slice(&content).map_err(|it| refusal(path, &it.to_string()))?;
-        if !durable::is_intact(&content) {
+            serde_json::from_slice(content).map_err(|it| it.to_string())?;
+        if !durable::is_intact(content) {
             let why = "the file is corrupt, or was edited without removing its \"checksum\" line";
-            return Err(refusal(path, why));
+            return Err(why.to_owned());
         } else if version != VERSION {
-            return Err(refusal(path, "a newer version of mingle has written it"));
+            return Err("a newer version of mingle has written it".to_owned());
         }
         services.extend(newer.newer_services);
         for service in &mut services {
@@ -94,6 +97,10 @@ impl Saved {
     }
 
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
+        durable::replace(path, self.text().as_bytes())
+    }
+
+    pub(super) fn text(&self) -> String {
         let fields = |service: &ServiceDefinition| {
             let checks = service.checks.iter().flatten().map(|check| check.consul.clone());
             (id_of(service), (service.consul.clone(), checks.collect()))
@@ -112,7 +119,7 @@ impl Saved {
         };
         let drained = self.drained.keys().cloned().collect();
         let file = File { version: VERSION, services, drained, newer };
-        durable::replace(path, durable::with_checksum(&output::json(&file)).as_bytes())
+        durable::with_checksum(&output::json(&file))
     }
 }
 

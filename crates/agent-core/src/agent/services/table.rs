@@ -23,6 +23,8 @@ pub(super) struct Table {
     pub(super) node_checks: BTreeMap<String, NodeMonitor>,
     /// The drain of all services.
     pub(super) maintenance: Option<Drain>,
+    /// `true` once other agents have a copy for the successor, which would lack any later change.
+    pub(super) is_handed_over: bool,
 }
 
 #[derive(Clone)]

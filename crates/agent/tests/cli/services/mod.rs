@@ -4,6 +4,7 @@ mod checks;
 mod consul;
 mod dns;
 mod metrics;
+mod restart;
 mod resume;
 mod zones;
 
