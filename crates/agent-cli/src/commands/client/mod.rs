@@ -244,7 +244,9 @@ impl Client {
     /// Limits the time for the whole response.
     fn limited<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
         let left = self.left().map_or(self.timeout, |left| left.min(self.timeout));
-        request.config().timeout_global(Some(left)).timeout_connect(self.connect_within).build()
+        // A command that may take a minute must not wait that long for an address that drops packets.
+        let connect = self.connect_within.unwrap_or(super::TIMEOUT);
+        request.config().timeout_global(Some(left)).timeout_connect(Some(connect)).build()
     }
 
     /// Returns the time until the deadline.
@@ -331,6 +333,11 @@ impl Client {
                  check the network, or select another agent with --http or MINGLE_HTTP",
                 self.target
             )),
+            Error::HostNotFound => Failure::Unreachable(format!(
+                "can't resolve the hostname of {}: check the name in --http or MINGLE_HTTP, and the \
+                 DNS settings",
+                self.target
+            )),
             error => self.unreachable(&error),
         })?;
         let status = response.status();
@@ -384,10 +391,6 @@ impl Client {
             Error::Timeout(_) => format!(
                 "the agent at {target} did not respond {within}, and may still apply a change: \
                  see its log, or select another agent with --http or MINGLE_HTTP"
-            ),
-            Error::HostNotFound => format!(
-                "can't resolve the hostname of {target}: check the name in --http or MINGLE_HTTP, \
-                 and the DNS settings"
             ),
             Error::Io(error)
                 if error.kind() == ErrorKind::PermissionDenied

@@ -126,7 +126,7 @@ impl Offers {
             let saved = Saved::parse(saved.as_bytes()).map_err(Error::invalid);
             match saved.and_then(|saved| self.inherit(&saved)) {
                 Ok(count) => {
-                    info!(target: TARGET, count, "took back the registrations from before the restart")
+                    info!(target: TARGET, count, "took back the registrations from before the restart");
                 }
                 Err(Error { detail, .. }) => {
                     warn!(target: TARGET, why = detail, "can't take back the registrations from before the restart; repeat them");

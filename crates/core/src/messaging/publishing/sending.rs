@@ -256,7 +256,7 @@ async fn relay(
                     return;
                 }
             }
-            pending().await
+            pending::<()>().await;
         };
         let both = async {
             tokio::select! {
