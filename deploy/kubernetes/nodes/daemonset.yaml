@@ -13,7 +13,8 @@ metadata:
   labels:
     app.kubernetes.io/name: mingle-node
 spec:
-  # Applications get the time to offer their services again, before the next agent stops.
+  # Agents before 0.6 lose their registrations, so applications get the time to repeat them before
+  # the next agent stops.
   minReadySeconds: 20
   selector:
     matchLabels:
@@ -23,10 +24,11 @@ spec:
       labels:
         app.kubernetes.io/name: mingle-node
     spec:
-      terminationGracePeriodSeconds: 25
+      # The sleep before the stop, and the 25 s that the agent may need.
+      terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Applications can only reach the agent of their own node, so each node needs one.
+      # Applications register their services with the agent of their own node, so each node needs one.
       tolerations:
         - operator: Exists
       priorityClassName: mingle-node
@@ -49,6 +51,9 @@ spec:
             - --http-allowed-host=mingle-node.mingle
             - --http-allowed-host=mingle-node.mingle.svc
             - --http-allowed-host=mingle-node.mingle.svc.cluster.local
+            - --http-allowed-host=mingle-any.mingle
+            - --http-allowed-host=mingle-any.mingle.svc
+            - --http-allowed-host=mingle-any.mingle.svc.cluster.local
           env:
             - name: MINGLE_NAME
               valueFrom:
@@ -61,12 +66,21 @@ spec:
             - {name: MINGLE_HTTP, value: "0.0.0.0:7374"}
             - {name: MINGLE_HTTP_TOKEN_FILE, value: /etc/mingle/token}
             - {name: MINGLE_HTTP_INSECURE, value: "true"}
+            # The other agents keep this one's services while its pod is replaced, which includes
+            # pulling the image. This is not in the ConfigMap, because a rollback does not restore
+            # that, and 0.5 rejects the setting.
+            - {name: MINGLE_KEEP_SERVICES, value: 2m}
           ports:
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: http, containerPort: 7374, protocol: TCP}
             - {name: dns-tcp, containerPort: 8600, protocol: TCP}
             - {name: dns-udp, containerPort: 8600, protocol: UDP}
+          # kube-proxy needs a moment to remove the pod from the Services. Until then, the agent
+          # still receives requests and DNS queries.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
@@ -98,7 +112,8 @@ spec:
             - name: state
               mountPath: /var/lib/mingle
       volumes:
-        # It ends with the pod. The restricted security standard allows no folder of the node.
+        # The restricted security standard allows no directory of the node. The next pod gets the
+        # store and the registrations from the other agents.
         - name: state
           emptyDir: {}
         - name: settings

@@ -12,6 +12,19 @@ spec:
   ports:
     - {name: http, port: 7374, targetPort: http}
 ---
+# Leads to any ready node agent. Clients fail over to it while their own agent is being replaced.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mingle-any
+  labels:
+    app.kubernetes.io/name: mingle-node
+spec:
+  selector:
+    app.kubernetes.io/name: mingle-node
+  ports:
+    - {name: http, port: 7374, targetPort: http}
+---
 # For CoreDNS. Any agent can answer.
 apiVersion: v1
 kind: Service
