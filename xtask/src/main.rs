@@ -99,8 +99,8 @@ enum Command {
     /// Write the licences of all third-party code that is linked into the agent. Installs
     /// cargo-about if it is missing.
     Notices(notices::Options),
-    /// Build all packages for amd64 and arm64, and test them under systemd, with the control plane
-    /// of Kubernetes, and through power cuts. Needs root.
+    /// Build all packages for amd64 and arm64, and test them under systemd, with Podman and
+    /// Kubernetes, and through power cuts. Needs root.
     Package(package::Options),
     /// Run each fuzz target for some minutes. Needs a nightly toolchain and cargo-fuzz.
     Fuzz(fuzz::Options),

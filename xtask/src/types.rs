@@ -18,7 +18,7 @@ const PYTHON: [&str; 10] = [
     "bench/services.py",
     "interop/clients/sequences.py",
     "interop/clients/stage.py",
-    "xtask/src/package/kubernetes",
+    "xtask/src/package/engines",
 ];
 /// The folder of tests in Python, which need no annotations.
 const TESTS: &str = "interop/clients";

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
-use super::{container, container_file, folder, fresh, kubernetes};
+use super::{BUILD, LINK, container_file, engines, folder, fresh};
 use crate::shell::{output, root, run as shell};
 
 /// The oldest and the newest version of Kubernetes that are still maintained.
@@ -21,7 +21,9 @@ pub(super) fn check() -> Result<()> {
     let tools = tools()?;
     let built = build("mingle")?;
     check_policy_of_second_installation()?;
-    let user = container::user()?;
+    let image = fs::read_to_string(container_file())?;
+    check_first_stage(&image)?;
+    let user = image.lines().find_map(|line| line.strip_prefix("USER ")).context("no USER")?;
     for (field, id) in ["runAsUser: ", "runAsGroup: "].into_iter().zip(user.split(':')) {
         let mut ids = built.lines().filter_map(|line| line.trim().strip_prefix(field)).peekable();
         ensure!(ids.peek().is_some() && ids.all(|it| it == id), "{field}differs from USER {user}");
@@ -44,6 +46,19 @@ pub(super) fn check() -> Result<()> {
     let lint = |file| Command::new(tools.join("hadolint")).arg(file).output();
     ensure!(!lint(broken)?.status.success(), "hadolint accepts a broken Containerfile");
     shell(Command::new(tools.join("hadolint")).arg(container_file()))
+}
+
+/// Checks the commands in the first stage of the Containerfile, which the tests with Podman replace.
+fn check_first_stage(text: &str) -> Result<()> {
+    ensure!(
+        text.contains(&format!("cargo {} ", BUILD.join(" "))) && text.contains(&LINK.join(" ")),
+        "the Containerfile does not compile the agent as `cargo xtask package` does"
+    );
+    ensure!(
+        text.contains("cargo run --locked -p xtask -- notices /out "),
+        "the Containerfile does not create the licence notices"
+    );
+    Ok(())
 }
 
 /// Checks that an installation in another namespace shares no admission policy with the default one.
@@ -71,14 +86,14 @@ fn build(namespace: &str) -> Result<String> {
         fs::write(&file, fs::read_to_string(&file)?.replace("\nnamespace: mingle\n", &line))?;
     }
     output(
-        Command::new(kubernetes::programs()?.join("kubectl"))
+        Command::new(engines::kubernetes()?.join("kubectl"))
             .arg("kustomize")
             .arg(copy.join("nodes")),
     )
 }
 
 /// Returns the folder of the tools. Installs them first if their versions are missing.
-fn tools() -> Result<PathBuf> {
+pub(super) fn tools() -> Result<PathBuf> {
     crate::python::environment(&folder().join("python"), REQUIREMENTS)
 }
 

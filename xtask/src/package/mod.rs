@@ -3,9 +3,8 @@
 
 mod agent;
 mod arm64;
-mod container;
 mod debian;
-mod kubernetes;
+mod engines;
 mod manifests;
 mod power_cuts;
 mod room;
@@ -29,6 +28,8 @@ pub(crate) struct Options {
     /// Run only these parts.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     only: Vec<Part>,
+    #[command(flatten)]
+    binaries: engines::Binaries,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -40,10 +41,12 @@ enum Part {
     Manifests,
     /// The static binary, in an otherwise empty root folder.
     Static,
-    /// The contents of the container image, with the static binary.
+    /// The container image and the Compose file, with Podman.
     Container,
-    /// The Kubernetes manifests with a real control plane, and agents from the image.
+    /// The Kubernetes manifests on three nodes, with crashes and lost volumes.
     Kubernetes,
+    /// An upgrade from the last release on such nodes, a failed rollout and a rollback, under load.
+    KubernetesUpgrade,
     /// The static binary in a virtual machine that is killed twenty times.
     PowerCuts,
     /// The Debian package with its systemd unit, installed, run and purged in a fresh Debian.
@@ -77,27 +80,33 @@ const TOOLS: [(&str, &str); 13] = [
 ///
 /// Returns the error of the first part that fails, or the first missing tool.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    tools::require(&TOOLS)?;
     let user = output(Command::new("id").arg("-u"))?;
     ensure!(user.trim() == "0", "this needs chroot; run it as root");
     fs::create_dir_all(folder())?;
     room::prepare()?;
     let is_wanted = |part: &&Part| options.only.is_empty() || options.only.contains(part);
     let parts: Vec<_> = Part::value_variants().iter().filter(is_wanted).collect();
-    if parts.iter().any(|part| !matches!(part, Part::Registry | Part::Manifests)) {
-        notices::write(&folder())?;
+    if options.binaries.agent.is_some() {
+        let in_engines = [Part::Container, Part::Kubernetes, Part::KubernetesUpgrade];
+        let other = parts.iter().find(|part| !in_engines.contains(part));
+        ensure!(other.is_none(), "--agent works only for container and the Kubernetes parts");
+    } else {
+        tools::require(&TOOLS)?;
+        if parts.iter().any(|part| !matches!(part, Part::Registry | Part::Manifests)) {
+            notices::write(&folder())?;
+        }
     }
     for part in parts {
         println!("== {part:?}");
         let began = Instant::now();
-        part.run().with_context(|| format!("{part:?}"))?;
+        part.run(&options.binaries).with_context(|| format!("{part:?}"))?;
         println!("== {part:?} passed after {:.1} s", began.elapsed().as_secs_f64());
     }
     Ok(())
 }
 
 impl Part {
-    fn run(self) -> Result<()> {
+    fn run(self, binaries: &engines::Binaries) -> Result<()> {
         match self {
             Self::Registry => {
                 let publish = ["publish", "--workspace", "--dry-run", "--allow-dirty"];
@@ -106,8 +115,9 @@ impl Part {
             }
             Self::Manifests => manifests::check(),
             Self::Static => static_binary::check(),
-            Self::Container => container::check(),
-            Self::Kubernetes => kubernetes::check(),
+            Self::Container => engines::check_containers(binaries),
+            Self::Kubernetes => engines::check_failures(binaries),
+            Self::KubernetesUpgrade => engines::check_upgrade(binaries),
             Self::PowerCuts => power_cuts::check(),
             Self::Debian => debian::check(),
             Self::Wheels => wheels::check(),

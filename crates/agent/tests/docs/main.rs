@@ -41,8 +41,13 @@ const BY_HAND: &[(&str, &str, &str)] = &[
     ),
     (
         "docs/operating/containers.md",
-        "podman build -f deploy/container/Containerfile -t mingle .",
-        "needs a container engine; `cargo xtask package` tests the file without one",
+        "podman build --format docker -f deploy/container/Containerfile -t mingle .",
+        "needs a container engine; `cargo xtask package` runs it with Podman",
+    ),
+    (
+        "docs/operating/containers.md",
+        "podman-compose -f deploy/compose/compose.yaml up -d",
+        "needs a container engine; `cargo xtask package` runs it with Podman",
     ),
     ("docs/operating/kubernetes.md", "cd deploy/kubernetes", "needs a Kubernetes cluster"),
     (

@@ -1,33 +1,17 @@
-"""Stands in for a network plugin: gives each pod an address, and enforces NetworkPolicies with nft."""
+"""Enforces NetworkPolicies with nft, which the bridge plugin of the nodes does not do."""
 
-import itertools
 from collections.abc import Iterator
-from pathlib import Path
 
-from plane import ADDRESS, Json, Plane, run
+from hosts import Host
+from plane import Json, Plane
 
 
-class Network:
-    def __init__(self, plane: Plane) -> None:
-        self.plane, self.numbers, self.rules = plane, itertools.count(1), ""
-        Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+class Policies:
+    def __init__(self, plane: Plane, hosts: list[Host]) -> None:
+        self.plane, self.hosts, self.rules = plane, hosts, ""
 
-    def connect(self) -> str:
-        """Returns a new address, which is also the name of its namespace."""
-        number = next(self.numbers)
-        address, link = f"10.88.1.{number}", f"pod{number}"
-        run("ip", "netns", "add", address)
-        outside = f"link add {link} type veth peer eth0 netns {address}\nlink set {link} up\nroute add {address} dev {link}\n"
-        run("ip", "-batch", "-", text=outside)
-        inside = f"link set lo up\nlink set eth0 up\naddress add {address} dev eth0\nroute add default via {ADDRESS} dev eth0 onlink\n"
-        run("ip", "-netns", address, "-batch", "-", text=inside)
-        return address
-
-    def disconnect(self, address: str) -> None:
-        run("ip", "netns", "delete", address)
-
-    def enforce(self, pods: list[Json]) -> None:
-        pods = [pod for pod in pods if "podIP" in pod["status"]]
+    def enforce(self) -> None:
+        pods = [pod for pod in self.plane.items("/api/v1/pods") if "podIP" in pod["status"]]
         namespaces = {it["metadata"]["name"]: it for it in self.plane.items("/api/v1/namespaces")}
         policies = self.plane.items("/apis/networking.k8s.io/v1/networkpolicies")
         rules = "table inet policies\ndelete table inet policies\ntable inet policies {\n"
@@ -36,7 +20,8 @@ class Network:
             rules += f"chain {direction} {{ type filter hook forward priority 0\nct state established,related accept\n"
             rules += "\n".join(lines) + "\n}\n"
         if rules != self.rules:
-            run("nft", "--file", "-", text=rules + "}\n")
+            for host in self.hosts:
+                host.run("nft", "--file", "-", text=rules + "}\n")
             self.rules = rules
 
 
