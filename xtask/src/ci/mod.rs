@@ -76,6 +76,8 @@ pub(crate) fn run(options: &Options, scope: Scope) -> Result<()> {
             rows.extend(concurrently(&runner, release::LANES)?);
             rows.extend(runner.each(release::LAST, Lane::Alone)?);
             rows.iter_mut().try_for_each(|row| runner.confirm(row))?;
+        } else {
+            rows.extend(runner.each(steps::LAST, Lane::Alone)?);
         }
     }
     println!("== this run took {:.1} minutes", began.elapsed().as_secs_f64() / 60.0);
@@ -85,7 +87,8 @@ pub(crate) fn run(options: &Options, scope: Scope) -> Result<()> {
 fn all(scope: Scope) -> impl Iterator<Item = &'static Step> {
     let in_lanes = |lanes: Lanes| lanes.iter().flat_map(|(_, steps)| *steps);
     let long = in_lanes(release::LANES).chain(release::LAST);
-    FIRST.iter().chain(in_lanes(LANES)).chain(long.filter(move |_| scope == Scope::Release))
+    let short = FIRST.iter().chain(in_lanes(LANES)).chain(steps::LAST);
+    short.chain(long.filter(move |_| scope == Scope::Release))
 }
 
 fn concurrently(runner: &Runner<'_>, lanes: Lanes) -> Result<Vec<Row<'static>>> {

@@ -85,7 +85,7 @@ const BUILDS: &[Step] = &[
         "MINGLE_COMMIT=unreleased cargo xtask package --only PART",
         &[CRATES, NO_TESTS, PACKAGED],
     )
-    .in_parts("printf '%s\\n' manifests static,container kubernetes power-cuts debian"),
+    .in_parts("printf '%s\\n' manifests static power-cuts debian"),
     // These read the README and the manual, which change more often.
     step(
         "registries",
@@ -134,8 +134,16 @@ const LIBRARY: &[Step] = &[
 ];
 
 /// The steps that need an idle machine.
-pub(super) const LAST: &[Step] = &[step(
-    "pressure",
-    optimised!("cargo xtask bench pressure --agent $agent"),
-    &[CRATES, NO_TESTS, NO_SIMULATOR, &["bench/examples"]],
-)];
+pub(super) const LAST: &[Step] = &[
+    step(
+        "pressure",
+        optimised!("cargo xtask bench pressure --agent $agent"),
+        &[CRATES, NO_TESTS, NO_SIMULATOR, &["bench/examples"]],
+    ),
+    step(
+        "engines",
+        "MINGLE_COMMIT=unreleased cargo xtask package --only PART",
+        &[CRATES, NO_TESTS, PACKAGED],
+    )
+    .in_parts("printf '%s\\n' container kubernetes kubernetes-upgrade"),
+];

@@ -190,6 +190,32 @@ const LIBRARY: &[Step] = &[
     ),
 ];
 
+/// Runs a part of `cargo xtask package` with the agent of the tests. It avoids the alias, which would
+/// make most of xtask an input.
+macro_rules! in_engine {
+    ($part:literal) => {
+        concat!(
+            "cargo build --workspace --bins --test list && target=${CARGO_TARGET_DIR:-target} && \
+             $target/debug/xtask package --agent $target/debug/mingle --only ",
+            $part
+        )
+    };
+}
+
+/// The steps that run after the lanes, because their clusters need the whole machine. Only their own
+/// files repeat them. The release check runs the same tests with the static binary instead.
+pub(super) const LAST: &[Step] = &[
+    step(
+        "podman",
+        in_engine!("container"),
+        &[ENGINES, &["deploy/compose", "docs/operating/containers.md"]],
+    ),
+    step("pods", in_engine!("PART"), &[ENGINES, &["deploy/kubernetes"]])
+        .in_parts("printf '%s\\n' kubernetes kubernetes-upgrade"),
+];
+
+const ENGINES: &[&str] = &["deploy/container", "xtask/src/package/engines*"];
+
 /// The programs that tests use, and the Debian packages that contain them.
 pub(super) const TOOLS: &[(&str, &str)] = &[
     ("faketime", "faketime"),

@@ -223,7 +223,8 @@ fn only_the_steps_that_a_file_cannot_break_ignore_it() {
         for step in all(Scope::Change).filter(|step| !step.inputs.is_empty()) {
             let list = inputs::list(run.root, step).unwrap();
             for (file, ignoring) in files {
-                let is_input = ignoring.split(' ').all(|name| name != step.name);
+                let has_own_files = steps::LAST.iter().any(|last| last.name == step.name);
+                let is_input = !has_own_files && ignoring.split(' ').all(|name| name != step.name);
                 assert_eq!(list.contains(file), is_input, "{file} for {}", step.name);
             }
         }
