@@ -43,10 +43,8 @@ pub async fn capture(
         Ok(job) => job,
         Err(end) => return Captured { end, warnings, output, errors },
     };
-    let piped = "a command in the background has pipes";
-    let mut stdin = job.child.stdin.take().expect(piped);
-    let mut stdout = job.child.stdout.take().expect(piped);
-    let mut stderr = job.child.stderr.take().expect(piped);
+    let (mut stdin, mut stdout, mut stderr) =
+        job.take_pipes().expect("a command in the background has pipes");
     let (end, is_read) = {
         // The command does not have to read its input.
         let mut feeding = pin!(async move { _ = stdin.write_all(input).await });

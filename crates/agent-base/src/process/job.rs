@@ -13,13 +13,13 @@ use super::link::{Instruction, Link, Listener, Report};
 use super::signals::{Received, was_stopped};
 use super::tree::{Process, ProcessTree, adopt_orphans};
 use super::watch::Watch;
-use super::{Deadline, End, Event, Mode, Spec, now, supervisor};
+use super::{Deadline, End, Event, Mode, Pipes, Spec, now, supervisor};
 
 /// A running command with all its processes. Dropping it ends them within the grace time.
 pub struct Job {
     spec: Spec,
     /// The supervisor, whose standard streams are those of the command.
-    pub(super) child: Child,
+    child: Child,
     link: Link,
     children: tokio::signal::unix::Signal,
     tree: ProcessTree,
@@ -75,6 +75,11 @@ impl Job {
         child.stdin = input;
         link.send(&spec).await;
         Ok(Self { spec, child, link, children, tree, state: State::Supervised, suspension: None })
+    }
+
+    pub(super) fn take_pipes(&mut self) -> Option<Pipes> {
+        let child = &mut self.child;
+        Some((child.stdin.take()?, child.stdout.take()?, child.stderr.take()?))
     }
 
     /// Replaces the deadline. A later one does not save a command that has already got SIGTERM.

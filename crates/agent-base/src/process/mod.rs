@@ -3,14 +3,14 @@
 //! A [`Job`] starts this program a second time, as the *supervisor*, which starts the command. The
 //! supervisor has a session of its own and knows the deadline, so it ends the command in time even
 //! if the caller is killed or paused. If the supervisor is killed instead, the caller takes over.
+//!
+//! On Windows, a job object takes the place of the supervisor, and the caller keeps the deadline.
 
 mod capture;
 #[cfg(unix)]
 mod job;
 #[cfg(unix)]
 mod link;
-#[cfg(not(unix))]
-mod plain;
 pub mod script;
 #[cfg(unix)]
 mod signals;
@@ -21,6 +21,8 @@ mod tree;
 pub mod unit;
 #[cfg(unix)]
 mod watch;
+#[cfg(windows)]
+mod windows;
 
 use std::ffi::OsString;
 use std::fmt;
@@ -28,14 +30,15 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::process::{ChildStderr, ChildStdin, ChildStdout};
 
 pub use self::capture::{Captured, Output, capture};
-#[cfg(not(unix))]
-pub use self::plain::{Job, Signals, supervise};
+#[cfg(windows)]
+pub use self::windows::{Job, Received, Signals, end_like, supervise};
 #[cfg(unix)]
 pub use self::{
     job::Job,
-    signals::{Signals, before_stop, end_if_interrupted},
+    signals::{Signals, before_stop, end_like},
     supervisor::supervise,
 };
 
@@ -75,6 +78,16 @@ impl Spec {
 
 /// The time between SIGTERM and SIGKILL for a command in the background.
 pub const GRACE: Duration = Duration::from_secs(2);
+/// The time after a normal end in which filters such as `tee` can finish, and daemons can leave the
+/// session.
+const LINGER: Duration = Duration::from_secs(2);
+/// The longest time that a busy process gets to finish, or to end after SIGKILL.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The longest pause. Timers stand still while the machine is suspended, but deadlines do not.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The standard streams of a command in the background.
+type Pipes = (ChildStdin, ChildStdout, ChildStderr);
 
 /// Changes to the environment. `None` removes a variable.
 pub type Variables = Vec<(String, Option<OsString>)>;
@@ -146,6 +159,10 @@ impl End {
         let is_missing = error.kind() == std::io::ErrorKind::NotFound;
         let reason = match script::flaw(program) {
             Some(flaw) => flaw,
+            None if is_missing && cfg!(windows) => format!(
+                "{}; put \"cmd /C\" before a batch file or a built-in command such as echo",
+                crate::output::reason(error)
+            ),
             None if is_missing => crate::output::reason(error),
             None => error.to_string(),
         };
@@ -175,6 +192,8 @@ impl Status {
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
+            // Windows documents the codes of crashes, which have the highest bit set, in hexadecimal.
+            Self::Code(code @ ..0) => write!(f, "exit status: {code:#x}"),
             Self::Code(code) => write!(f, "exit status: {code}"),
             Self::Signal(signal) => {
                 write!(f, "signal: {signal}")?;

@@ -1,7 +1,6 @@
 //! Receives the signals that are meant for a command.
 
 use std::io;
-use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
@@ -59,9 +58,9 @@ pub(super) fn was_stopped() -> bool {
 
 /// Ends this process by SIGINT if its command has ended by the one that both have received. A shell
 /// only stops its script if the program has died of Ctrl-C, and not if it exits with the same code.
-pub fn end_if_interrupted(code: ExitCode) {
+pub fn end_like(status: Status) {
     let signal = Signal::INT.as_raw();
-    if was_stopped() && code == ExitCode::from(Status::Signal(signal).code()) {
+    if was_stopped() && status.code() == Status::Signal(signal).code() {
         // If this fails, the exit code still reports the signal.
         let _ = signal_hook::low_level::emulate_default_handler(signal);
     }

@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 use super::link::Instruction;
 use super::signals::Received;
 use super::tree::{Process, ProcessTree, own_id};
-use super::{Deadline, End, Event, Mode, Spec, Status, now};
+use super::{Deadline, End, Event, LINGER, Mode, PATIENCE, Spec, Status, TICK, now};
 
 /// The state of a running command. Its owner calls [`Self::step`] after each [`Self::pause`], each
 /// order, and each end of a child.
@@ -46,15 +46,8 @@ enum Phase {
     Stuck,
 }
 
-/// The time after a normal end in which filters such as `tee` can finish, and daemons can leave the
-/// session.
-const LINGER: Duration = Duration::from_secs(2);
-/// The longest time that a busy process gets to finish, or to end after SIGKILL.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// The time after SIGKILL in which a process that refuses signals may still end by itself.
 const REFUSAL: Duration = Duration::from_secs(1);
-/// The longest pause. Timers stand still while the machine is suspended, but deadlines do not.
-const TICK: Duration = Duration::from_millis(100);
 
 impl Watch {
     /// Watches a child of this process.

@@ -14,7 +14,7 @@ use crate::commands::TIMEOUT;
 use crate::commands::client::{Client, Step, encode, gap_json, gap_line};
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
-use crate::process::{End, Event, Job, Mode, Signals, Spec, runtime, script};
+use crate::process::{End, Event, Job, Mode, Signals, Spec, Status, end_like, runtime, script};
 use crate::secrets;
 use crate::settings::council::{ElectArgs, LeaseArgs, LockArgs};
 use crate::settings::period::Period;
@@ -115,18 +115,19 @@ fn hold(
             [] => loop {
                 tokio::select! {
                     signal = signals.next() => if signal.is_stop() {
-                        return Ok(ExitCode::SUCCESS);
+                        return Ok(Status::Code(0));
                     },
                     failure = lease.ending() => return Err(failure),
                 }
             },
         }
     });
+    let status = result.as_ref().ok().copied();
+    let result = result.map(|status| ExitCode::from(status.code()));
     conclude(lease, &result);
     lease.release();
-    #[cfg(unix)]
-    if let Ok(code) = result {
-        crate::process::end_if_interrupted(code);
+    if let Some(status) = status {
+        end_like(status);
     }
     result
 }
@@ -139,7 +140,7 @@ async fn run(
     program: &OsString,
     arguments: &[OsString],
     signals: &mut Signals,
-) -> Result<ExitCode, Failure> {
+) -> Result<Status, Failure> {
     let spec = Spec {
         program: program.clone(),
         arguments: arguments.to_vec(),
@@ -165,7 +166,7 @@ async fn run(
     match end {
         End::Exited(status) => {
             script::hint(program, status.code()).inspect(|hint| output::warn(hint));
-            Ok(status.code().into())
+            Ok(status)
         }
         End::Late => Err(lease.lost()),
         End::Unsupervised => {
