@@ -1,13 +1,14 @@
 use crate::exit::Failure;
+#[cfg(windows)]
+use crate::process::{self, Received};
 use crate::settings::plan::LeaveOnSignal;
 
 /// A signal that ends the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
-    /// SIGINT, or Ctrl-C on systems without signals.
+    /// SIGINT, or Ctrl-C or Ctrl-Break on Windows.
     Interrupt,
-    /// SIGTERM.
-    #[cfg(unix)]
+    /// SIGTERM, or a closing console or a shutdown on Windows.
     Terminate,
 }
 
@@ -15,7 +16,6 @@ impl Signal {
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Interrupt => "SIGINT",
-            #[cfg(unix)]
             Self::Terminate => "SIGTERM",
         }
     }
@@ -24,7 +24,6 @@ impl Signal {
     pub(crate) const fn makes_agent_leave(self, leave_on_signal: LeaveOnSignal) -> bool {
         match self {
             Self::Interrupt => leave_on_signal.on_interrupt,
-            #[cfg(unix)]
             Self::Terminate => leave_on_signal.on_terminate,
         }
     }
@@ -33,7 +32,6 @@ impl Signal {
     pub(crate) const fn exit_code(self) -> u8 {
         match self {
             Self::Interrupt => 130,
-            #[cfg(unix)]
             Self::Terminate => 143,
         }
     }
@@ -95,20 +93,31 @@ fn listen(kind: tokio::signal::unix::SignalKind) -> Result<tokio::signal::unix::
         .map_err(|error| Failure::Failed(format!("can't listen for signals: {error}")))
 }
 
-/// Receives Ctrl-C, but only while [`Self::next`] is awaited.
-#[cfg(not(unix))]
-pub(crate) struct Signals;
+/// Receives console events from its creation on.
+#[cfg(windows)]
+pub(crate) struct Signals {
+    console: process::Signals,
+    has_received: bool,
+}
 
-#[cfg(not(unix))]
+#[cfg(windows)]
 impl Signals {
     pub(crate) fn listen() -> Result<Self, Failure> {
-        Ok(Self)
+        let console = process::Signals::listen()
+            .map_err(|error| Failure::Failed(format!("can't listen for signals: {error}")))?;
+        Ok(Self { console, has_received: false })
     }
 
     pub(crate) async fn next(&mut self) -> Signal {
-        match tokio::signal::ctrl_c().await {
-            Ok(()) => Signal::Interrupt,
-            Err(_) => std::future::pending().await,
+        loop {
+            let signal = match self.console.next().await {
+                Received::CtrlC | Received::CtrlBreak => Signal::Interrupt,
+                // Windows soon kills the agent anyway, so hurrying would only cut its leave short.
+                Received::Closing if self.has_received => continue,
+                Received::Closing => Signal::Terminate,
+            };
+            self.has_received = true;
+            return signal;
         }
     }
 }
