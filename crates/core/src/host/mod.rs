@@ -9,6 +9,7 @@ mod clock;
 pub mod files;
 pub mod runtime;
 mod simulation;
+pub(crate) mod sockets;
 mod threads;
 
 use std::io;

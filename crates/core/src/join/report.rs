@@ -7,6 +7,7 @@ use mingle_proto::RequestError;
 use mingle_wire::StreamError;
 
 use crate::addresses::join_address::ResolveError;
+use crate::host::sockets::permission_hint;
 
 /// The result of a join.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +44,8 @@ pub struct JoinAttempt {
 pub enum JoinError {
     /// The peer can't be reached.
     #[error(
-        "can't reach it: {kind}; check that an agent with the same transport listens there, and that no firewall blocks it"
+        "can't reach it: {kind}; check that an agent with the same transport listens there, and that no firewall blocks it{}",
+        permission_hint(*.kind)
     )]
     Unreachable {
         /// The system's error.

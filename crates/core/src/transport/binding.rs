@@ -8,6 +8,7 @@ use tracing::debug;
 
 use crate::addresses::bind::BindAddress;
 use crate::error::StartError;
+use crate::host::sockets::allow_large_datagrams;
 
 /// The most connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
@@ -90,6 +91,7 @@ pub(super) fn packet_socket(address: SocketAddr) -> io::Result<Socket> {
     while socket.set_recv_buffer_size(bytes).is_err() && bytes > 4096 {
         bytes /= 2;
     }
+    allow_large_datagrams(&socket);
     socket.bind(&address.into())?;
     Ok(socket)
 }

@@ -12,6 +12,7 @@ use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
 use crate::error::StartError;
 use crate::host::runtime::sleep;
+use crate::host::sockets::is_early_reset;
 
 /// Plain TCP. [`Framed`](super::Framed) makes a transport of it.
 #[derive(Debug)]
@@ -49,9 +50,12 @@ impl Tcp {
 
 /// Sets the options of a new connection.
 pub(super) fn prepare(stream: TcpStream) -> io::Result<TcpStream> {
-    stream.set_nodelay(true)?;
-    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_AFTER))?;
-    Ok(stream)
+    let keepalive = TcpKeepalive::new().with_time(PROBE_AFTER);
+    let set = stream.set_nodelay(true);
+    match set.and_then(|()| SockRef::from(&stream).set_tcp_keepalive(&keepalive)) {
+        Err(error) if !is_early_reset(&error) => Err(error),
+        Ok(()) | Err(_) => Ok(stream),
+    }
 }
 
 /// The time without traffic after which the system probes a connection. That keeps it open in

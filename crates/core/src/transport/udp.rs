@@ -50,9 +50,12 @@ mod unix {
 #[cfg(not(unix))]
 mod portable {
     use std::io;
+    use std::net::SocketAddr;
     use std::ops::Deref;
 
     use tokio::net::UdpSocket;
+
+    use crate::host::sockets::is_icmp_report;
 
     #[derive(Debug)]
     pub(crate) struct Udp(UdpSocket);
@@ -63,6 +66,16 @@ mod portable {
             // tokio reports a new socket as full until it has polled it once.
             socket.writable().await?;
             Ok(Self(socket))
+        }
+
+        pub(crate) fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+            loop {
+                match self.0.try_recv_from(buffer) {
+                    // Each report is delivered once, and packets may be waiting behind it.
+                    Err(error) if is_icmp_report(&error) => {}
+                    result => return result,
+                }
+            }
         }
 
         #[cfg(test)]
