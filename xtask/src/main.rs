@@ -25,6 +25,7 @@ mod tidy;
 mod tools;
 mod types;
 mod wait;
+mod windows;
 
 use std::process::ExitCode;
 
@@ -70,6 +71,8 @@ enum Command {
     Features(features::Options),
     /// Lint the code for macOS and Windows, or run the library's tests on an emulated arm64.
     Systems(systems::Options),
+    /// Test the Windows agent under Wine, in a cluster with Linux agents.
+    Windows(windows::Options),
     /// Send an agent thousands of valid and invalid requests, and compare the responses with its
     /// OpenAPI document.
     Api(api::Options),
@@ -138,6 +141,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Soak(options) => return options.soak(),
         Command::Features(options) => features::check(&options),
         Command::Systems(options) => systems::check(&options),
+        Command::Windows(options) => windows::run(&options),
         Command::Api(options) => api::run(&options),
         Command::Alerts(options) => alerts::run(&options),
         Command::Otel(options) => otel::run(&options),

@@ -21,6 +21,10 @@ pub(crate) const ARM64: &str = "aarch64-unknown-linux-gnu";
 /// The variable that shows qemu the C library of the cross compiler.
 pub(crate) const ARM64_LIBRARIES: (&str, &str) = ("QEMU_LD_PREFIX", "/usr/aarch64-linux-gnu");
 const ARM64_COMPILER: &str = "aarch64-linux-gnu-gcc";
+/// The target of the Windows agent that a Linux machine can link.
+pub(crate) const WINDOWS: &str = "x86_64-pc-windows-gnu";
+/// Its C compiler, which Cargo finds by itself, and the Debian package that contains it.
+pub(crate) const MINGW: (&str, &str) = ("x86_64-w64-mingw32-gcc", "gcc-mingw-w64-x86-64-win32");
 const LINTED: [&str; 2] = ["aarch64-apple-darwin", "x86_64-pc-windows-msvc"];
 /// The `links` key of ring, which has its version.
 const RING: &str = "ring_core_0_17_14_";
@@ -57,6 +61,9 @@ fn test_on_arm64() -> Result<()> {
 pub(crate) fn aim(command: &mut Command, target: &str) -> Result<()> {
     tools::rust_target(target)?;
     command.args(["--target", target]);
+    if target == WINDOWS {
+        tools::require(&[MINGW])?;
+    }
     if target.starts_with("aarch64-unknown-linux") {
         tools::require(&[
             (ARM64_COMPILER, "gcc-aarch64-linux-gnu"),

@@ -8,7 +8,7 @@ use crate::shell::{root, run as shell, target_folder};
 use crate::{e2e, tools};
 
 /// The Python programs that have type annotations. Each new one belongs here.
-const PYTHON: [&str; 10] = [
+const PYTHON: [&str; 11] = [
     "bench/agents.py",
     "bench/glue.py",
     "bench/replicas.py",
@@ -19,6 +19,7 @@ const PYTHON: [&str; 10] = [
     "interop/clients/sequences.py",
     "interop/clients/stage.py",
     "xtask/src/package/engines",
+    "xtask/src/windows/cluster.py",
 ];
 /// The folder of tests in Python, which need no annotations.
 const TESTS: &str = "interop/clients";

@@ -18,7 +18,7 @@ const TOOLING: [&str; 3] = ["Cargo.toml", "Cargo.lock", ".cargo"];
 const VARIABLES: [&str; 4] = ["MINGLE_", "KILLS", "RUSTFLAGS", "CARGO_PROFILE_"];
 /// The modules of xtask that only the command of the same name uses. So a fix in one of them does not
 /// repeat hours of other steps.
-pub(super) const COMMANDS: [&str; 12] = [
+pub(super) const COMMANDS: [&str; 13] = [
     "alerts",
     "api",
     "bench",
@@ -31,6 +31,7 @@ pub(super) const COMMANDS: [&str; 12] = [
     "otel",
     "package",
     "separate",
+    "windows",
 ];
 
 /// Returns a line with the hash and the name of each input: the compiler, the command, the

@@ -97,6 +97,8 @@ const LIVE: &[Step] = &[
     step("api", "cargo xtask api", PROGRAM),
     step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent-daemon/page"]]),
     step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
+    // The release check repeats it after any change of the agent.
+    step("windows", "cargo xtask windows", &[&["crates/agent-base/src/process/windows"]]),
 ];
 
 const TESTS: &[Step] = &[

@@ -220,7 +220,9 @@ fn only_the_steps_that_a_file_cannot_break_ignore_it() {
         for (file, _) in files {
             shell(&format!("mkdir -p $(dirname {file}); touch {file}"));
         }
-        for step in all(Scope::Change).filter(|step| !step.inputs.is_empty()) {
+        // The step `windows` runs only when its own files change.
+        let is_general = |step: &&Step| !step.inputs.is_empty() && step.name != "windows";
+        for step in all(Scope::Change).filter(is_general) {
             let list = inputs::list(run.root, step).unwrap();
             for (file, ignoring) in files {
                 let has_own_files = steps::LAST.iter().any(|last| last.name == step.name);
