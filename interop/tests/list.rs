@@ -1,5 +1,7 @@
 //! The command line, without any installed peer.
 
+#![cfg(unix)]
+
 use std::collections::BTreeSet;
 use std::process::Command;
 

@@ -1,10 +1,14 @@
 //! The checks of this repository. `cargo xtask ci` runs those that every change must pass.
 
+#![cfg_attr(not(unix), expect(dead_code, reason = "some commands need Unix"))]
+
 mod agent;
 mod alerts;
+#[cfg(unix)]
 mod api;
 mod bench;
 mod book;
+#[cfg(unix)]
 mod ci;
 mod clients;
 mod deny;
@@ -13,9 +17,11 @@ mod e2e;
 mod features;
 mod fuzz;
 mod interop;
+#[cfg(unix)]
 mod mutate;
 mod notices;
 mod otel;
+#[cfg(unix)]
 mod package;
 mod python;
 mod separate;
@@ -44,9 +50,11 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run the checks that every change must pass, unless they have passed with the same inputs.
+    #[cfg(unix)]
     Ci(ci::Options),
     /// Run all checks, also of packages and released versions, and the long forms. Takes hours,
     /// and resumes after an interruption.
+    #[cfg(unix)]
     ReleaseCheck(ci::Options),
     /// Check the conventions that no compiler checks: dependencies, bans, file lengths,
     /// documentation, links.
@@ -75,6 +83,7 @@ enum Command {
     Windows(windows::Options),
     /// Send an agent thousands of valid and invalid requests, and compare the responses with its
     /// OpenAPI document.
+    #[cfg(unix)]
     Api(api::Options),
     /// Run benchmarks: comparisons with other systems, regressions, and delays under load.
     Bench(bench::Options),
@@ -91,6 +100,7 @@ enum Command {
     /// Build the pages in docs as a book and check its links. Installs mdbook if it is missing.
     Book(book::Options),
     /// Break the protocol on purpose, and check that the simulator detects it.
+    #[cfg(unix)]
     Mutate(mutate::Options),
     /// Check dependencies for licences, sources and bans.
     Deny,
@@ -104,6 +114,7 @@ enum Command {
     Notices(notices::Options),
     /// Build all packages for amd64 and arm64, and test them under systemd, with Podman and
     /// Kubernetes, and through power cuts. Needs root.
+    #[cfg(unix)]
     Package(package::Options),
     /// Run each fuzz target for some minutes. Needs a nightly toolchain and cargo-fuzz.
     Fuzz(fuzz::Options),
@@ -142,6 +153,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Features(options) => features::check(&options),
         Command::Systems(options) => systems::check(&options),
         Command::Windows(options) => windows::run(&options),
+        #[cfg(unix)]
         Command::Api(options) => api::run(&options),
         Command::Alerts(options) => alerts::run(&options),
         Command::Otel(options) => otel::run(&options),
@@ -151,11 +163,15 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Clients(options) => clients::run(&options),
         Command::Python => python::check(),
         Command::Bench(options) => bench::run(&options),
+        #[cfg(unix)]
         Command::Ci(options) => ci::run(&options, ci::Scope::Change),
+        #[cfg(unix)]
         Command::ReleaseCheck(options) => ci::run(&options, ci::Scope::Release),
         Command::Tidy(options) => tidy::run(options),
+        #[cfg(unix)]
         Command::Mutate(options) => mutate::run(&options),
         Command::Notices(options) => notices::run(&options),
+        #[cfg(unix)]
         Command::Package(options) => package::run(&options),
         Command::Deny => deny::run(),
         Command::Downstream => downstream::run(),

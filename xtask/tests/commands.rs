@@ -1,5 +1,7 @@
 //! Tests of the command line.
 
+#![cfg(target_os = "linux")]
+
 use std::fs;
 use std::process::Command;
 

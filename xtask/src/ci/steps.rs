@@ -150,7 +150,7 @@ const LINTS: &[Step] = &[
             "crates/*/Cargo.toml",
         ]],
     ),
-    step("systems", "cargo xtask systems", &[CRATES, NO_TESTS]),
+    step("systems", "cargo xtask systems", &[CODE]),
     step("deny", "cargo xtask deny", &[]),
 ];
 

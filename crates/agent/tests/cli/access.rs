@@ -93,6 +93,7 @@ fn other_machines_need_the_token_and_tls() {
     assert!(sentence.contains("missing or wrong"), "{sentence}");
 }
 
+#[cfg(unix)]
 #[test]
 fn a_certificate_and_a_token_are_renewed_by_a_reload() {
     let files = Files::new();
@@ -126,6 +127,7 @@ fn a_certificate_and_a_token_are_renewed_by_a_reload() {
     assert!(agent.wait_for_log("the settings were not reloaded").contains("has expired"));
 }
 
+#[cfg(unix)]
 #[test]
 fn a_certificate_from_a_fast_clock_is_used_without_a_second_reload() {
     let files = Files::new();

@@ -189,6 +189,7 @@ fn an_agent_does_not_start_if_no_join_address_resolves() {
     a.wait_for_state("c", "alive");
 }
 
+#[cfg(unix)]
 #[test]
 fn a_name_in_use_is_reported_and_stays_with_its_owner() {
     let a = Agent::start("a", &[]);

@@ -75,6 +75,7 @@ fn an_event_arrives_in_every_handler_as_typed() {
     assert!(!folder.path().join("made").exists() && !folder.path().join("tag").exists());
 }
 
+#[cfg(unix)]
 #[test]
 fn an_event_names_the_members_that_do_not_have_it() {
     let [a, b] = cluster([&[], &[]]);

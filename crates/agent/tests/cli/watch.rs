@@ -138,6 +138,7 @@ fn the_log_can_be_followed_at_another_level_until_the_agent_ends() {
     wait("the command ends", || child.try_wait().unwrap().is_some());
 }
 
+#[cfg(unix)]
 #[test]
 fn a_stream_ends_when_its_token_is_replaced() {
     let folder = tempfile::tempdir().unwrap();

@@ -36,13 +36,13 @@ fn a_job_is_repeated_after_a_failure_or_a_loss_and_then_skipped_in_silence() {
 fn five_machines_run_each_job_once_while_their_agents_are_killed() {
     let is_long = std::env::var_os("MINGLE_TESTS").is_some_and(|value| value == "long");
     let (folder, names) = (tempfile::tempdir().unwrap(), ["a", "b", "c", "d", "e"]);
-    let mut agents =
-        vec![voter("a", &folder, &["--bind", "127.0.0.78:0", "--http", "127.0.0.78:0"])];
+    let own = if cfg!(target_os = "linux") { "127.0.0.78:0" } else { "127.0.0.1:0" };
+    let mut agents = vec![voter("a", &folder, &["--bind", own, "--http", own])];
     for name in &names[1..] {
         agents.push(voter(
             name,
             &folder,
-            &["--bind", "127.0.0.78:0", "--http", "127.0.0.78:0", "--join", &agents[0].gossip()],
+            &["--bind", own, "--http", own, "--join", &agents[0].gossip()],
         ));
     }
     names.iter().for_each(|name| agents[0].wait_for_state(name, "alive"));
@@ -89,10 +89,11 @@ fn five_machines_run_each_job_once_while_their_agents_are_killed() {
 #[test]
 fn only_the_first_job_needs_the_versions_of_all_voters() {
     let folder = tempfile::tempdir().unwrap();
-    let mut voters = vec![voter("a", &folder, &["--bind", "127.0.0.79:0"])];
+    let own = if cfg!(target_os = "linux") { "127.0.0.79:0" } else { "127.0.0.1:0" };
+    let mut voters = vec![voter("a", &folder, &["--bind", own])];
     let seed = voters[0].gossip();
     for name in ["b", "c"] {
-        voters.push(voter(name, &folder, &["--bind", "127.0.0.79:0", "--join", &seed]));
+        voters.push(voter(name, &folder, &["--bind", own, "--join", &seed]));
         voters[0].wait_for_state(name, "alive");
     }
     voters[0].ask(&["council", "init", "a", "b", "c"]);

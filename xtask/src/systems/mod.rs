@@ -1,5 +1,7 @@
 //! `cargo xtask systems`: checks the code for other systems than Linux on amd64.
 
+mod loopback;
+
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
@@ -25,11 +27,13 @@ const ARM64_COMPILER: &str = "aarch64-linux-gnu-gcc";
 pub(crate) const WINDOWS: &str = "x86_64-pc-windows-gnu";
 /// Its C compiler, which Cargo finds by itself, and the Debian package that contains it.
 pub(crate) const MINGW: (&str, &str) = ("x86_64-w64-mingw32-gcc", "gcc-mingw-w64-x86-64-win32");
-const LINTED: [&str; 2] = ["aarch64-apple-darwin", "x86_64-pc-windows-msvc"];
+const MACOS: &str = "aarch64-apple-darwin";
+const LINTED: [&str; 2] = [MACOS, "x86_64-pc-windows-msvc"];
 /// The `links` key of ring, which has its version.
 const RING: &str = "ring_core_0_17_14_";
 
-/// Lints the agent and the simulator, which contain all other published packages.
+/// Lints the agent and the simulator, which contain all other published packages. Then checks
+/// that everything in `cargo test --workspace` compiles.
 ///
 /// # Errors
 ///
@@ -38,15 +42,27 @@ pub(crate) fn check(options: &Options) -> Result<()> {
     if options.arm64 {
         return test_on_arm64();
     }
+    loopback::check()?;
     for target in LINTED {
-        let mut lint = cargo(["clippy", "-p", "mingle-agent", "-p", "mingle-sim"]);
-        aim(&mut lint, target)?;
-        // This replaces ring's build script, whose C needs the headers of that system.
-        lint.arg("--config").arg(format!("target.{target}.{RING}.rustc-link-lib=[]"));
-        lint.arg("--target-dir").arg(target_folder().join("lint"));
-        shell(lint.args(["--", "-D", "warnings"]))?;
+        let lint = ["clippy", "-p", "mingle-agent", "-p", "mingle-sim"];
+        shell(without_linking(&lint, target)?.args(["--", "-D", "warnings"]))?;
     }
-    Ok(())
+    // Warnings pass here, because the helpers of tests for Linux are unused on other systems.
+    let tests = ["check", "--workspace", "--tests", "--examples", "--keep-going"];
+    // The benchmarks depend on some C. Nothing is linked, so this machine's compiler can stand in.
+    let compiler = [(format!("CC_{MACOS}"), "cc"), ("CRATE_CC_NO_DEFAULTS".to_owned(), "1")];
+    shell(without_linking(&tests, MACOS)?.envs(compiler))?;
+    shell(&mut without_linking(&tests, WINDOWS)?)
+}
+
+/// Returns a command of Cargo that only checks the code for a target.
+fn without_linking(arguments: &[&str], target: &str) -> Result<Command> {
+    let mut command = cargo(arguments.iter().copied());
+    aim(&mut command, target)?;
+    // This replaces ring's build script, whose C needs the headers of that system.
+    command.arg("--config").arg(format!("target.{target}.{RING}.rustc-link-lib=[]"));
+    command.arg("--target-dir").arg(target_folder().join("lint"));
+    Ok(command)
 }
 
 fn test_on_arm64() -> Result<()> {
