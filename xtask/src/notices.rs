@@ -91,8 +91,11 @@ fn of_crates(found: &Value) -> Result<String> {
         // Without a file from the crate the text is a template, which names no copyright holder. Only
         // Apache's licence needs none.
         if !licence["source_path"].is_string() {
-            let offers_apache =
-                |it: &&Value| string(&it["license"]).split(" OR ").any(|id| id == "Apache-2.0");
+            let offers_apache = |it: &&Value| {
+                // Old crates, such as winapi's, separate the choices with a slash.
+                let choices = string(&it["license"]).replace('/', " OR ");
+                choices.split(" OR ").any(|id| id == "Apache-2.0")
+            };
             missing.extend(packages().filter(|it| !offers_apache(it)).filter_map(foreign));
             (name, words) = ("Apache License 2.0", include_str!("../../LICENSE-APACHE"));
         }

@@ -93,6 +93,11 @@ const BUILDS: &[Step] = &[
         &[&[".", ":!docs/internals"]],
     )
     .in_parts("printf '%s\\n' wheels registry"),
+    step(
+        "windows-archive",
+        "MINGLE_COMMIT=unreleased cargo xtask package --only windows",
+        &[CRATES, NO_TESTS, NO_SIMULATOR, &["xtask/src/windows", "deploy/notices", "LICENSE-*"]],
+    ),
     step("all-features", "cargo xtask features --all", &[CRATES, NO_TESTS]),
     step("arm64", "cargo xtask systems --arm64", &[CRATES, NO_AGENT, NO_SIMULATOR]),
 ];

@@ -10,6 +10,7 @@ mod power_cuts;
 mod room;
 mod static_binary;
 mod wheels;
+mod windows;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,6 +56,8 @@ enum Part {
     Wheels,
     /// The static binary, the Debian package and the wheel for arm64, under emulation.
     Arm64,
+    /// The archive for Windows, under Wine.
+    Windows,
 }
 
 /// The required programs, and the Debian packages that contain them.
@@ -122,6 +125,7 @@ impl Part {
             Self::Debian => debian::check(),
             Self::Wheels => wheels::check(),
             Self::Arm64 => arm64::check(),
+            Self::Windows => windows::check(),
         }
     }
 }
