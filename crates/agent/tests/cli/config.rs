@@ -43,6 +43,27 @@ fn config_print_shows_the_source_of_each_value() {
 }
 
 #[test]
+fn every_other_source_overrides_the_file_of_defaults() {
+    let folder = tempfile::tempdir().unwrap();
+    let text = "name = \"old\"\nlabel = \"old\"\nzone = \"old\"\nprofile = \"wan\"\n";
+    let defaults = write(&folder, "defaults.toml", text);
+    let file = write(&folder, "mingle.toml", "zone = \"file\"\n");
+    let mut print = mingle(&["config", "print", "--config", &file, "--name", "flag"]);
+    print.env("MINGLE_DEFAULTS", defaults).env("MINGLE_LABEL", "variable");
+    let output = print.output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    let value = |setting: &str| {
+        let line = text.lines().find(|line| line.split(' ').next() == Some(setting));
+        line.unwrap().split_whitespace().nth(1).unwrap()
+    };
+    assert_eq!(
+        ["name", "label", "zone", "profile"].map(value),
+        ["flag", "variable", "file", "wan"]
+    );
+    assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
+}
+
+#[test]
 fn all_mistakes_in_a_file_are_reported_and_the_agent_does_not_start() {
     let folder = tempfile::tempdir().unwrap();
     let file = write(&folder, "mingle.toml", "nmae = \"a\"\nlog_level = \"loud\"\n");

@@ -120,6 +120,15 @@ def a_variable_changes_the_gossip_address(site: Site) -> None:
     assert gossip_address(host) == "10.0.0.1:7000"
 
 
+def arguments_keep_the_defaults(site: Site) -> None:
+    host = site.replace_agent("--volume=mingle:/var/lib/mingle", "mingle", "agent", "--name=web-1")
+    assert gossip_address(host) == "0.0.0.0:7946"
+    mingle(host, "kv", "put", "kept", "yes")
+    host.run("podman", "restart", "mingle")
+    await_agent(host)
+    assert mingle(host, "kv", "get", "kept").strip() == "yes"
+
+
 def a_configuration_file_overrides_the_defaults(site: Site) -> None:
     file, state = site.directory / "mingle.toml", site.directory / "state"
     file.write_text('bind = "10.0.0.1:7001"\nstate = "/data"\n')
@@ -168,6 +177,7 @@ TESTS = (
     a_rotated_key_reaches_the_containers,
     an_agent_stops_in_time_although_its_peer_is_silent,
     a_variable_changes_the_gossip_address,
+    arguments_keep_the_defaults,
     a_configuration_file_overrides_the_defaults,
     compose_starts_a_cluster_that_survives_its_containers,
     a_reload_notices_that_a_mounted_file_has_been_replaced,

@@ -80,6 +80,16 @@ impl Values {
         self.values.iter()
     }
 
+    /// Adds the settings of a file, except for those that have a value already.
+    pub(super) fn add_defaults(&mut self, file: PathBuf) -> Result<(), Failure> {
+        let Self { mut values, wrong, warnings } = Self::read(&[], &[file])?;
+        values.retain(|setting| self.from(&setting.id).is_none());
+        self.values.extend(values);
+        self.wrong.extend(wrong);
+        self.warnings.extend(warnings);
+        Ok(())
+    }
+
     /// Adds the settings from variables, which override those from files.
     pub(super) fn add_variables(&mut self, (said, wrong): (Vec<Setting>, Vec<String>)) {
         for setting in said {

@@ -74,6 +74,10 @@ pub fn parse(line: &[OsString]) -> Result<Parsed, Stop> {
     })?;
     let mut values = Values::read(&paths(&given, "from_serf_config"), &paths(&given, "config"))
         .map_err(Stop::Files)?;
+    let defaults = std::env::var_os(DEFAULTS).filter(|file| !file.is_empty());
+    if let Some(file) = defaults.filter(|_| agent(&given).is_some()) {
+        values.add_defaults(file.into()).map_err(Stop::Files)?;
+    }
     let (path, command, own) = command_of(&given);
     let args: Vec<_> = command.get_arguments().cloned().collect();
     values.add_variables(variables::read(&args, own));
@@ -82,6 +86,9 @@ pub fn parse(line: &[OsString]) -> Result<Parsed, Stop> {
     let settings = agent(&matches).cloned().map(|matches| Settings { matches, values });
     Ok(Parsed { cli, settings })
 }
+
+/// The variable that names a file with settings which all others override. The container image sets it.
+const DEFAULTS: &str = "MINGLE_DEFAULTS";
 
 /// Parses the flags of an agent and the files that they name, whatever the environment says.
 pub fn without_environment(flags: impl IntoIterator<Item = OsString>) -> Result<Settings, Failure> {
