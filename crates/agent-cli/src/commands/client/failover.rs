@@ -1,40 +1,18 @@
 //! Moves a request to the next agent of `--http`, where that is safe.
 
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use mingle::sync::lock;
 use ureq::http::{Method, Response};
-use ureq::{Agent, Body, Error};
+use ureq::{Body, Error};
 
+use super::route::Route;
 use super::{Accepted, Client, dial};
 use crate::exit::Failure;
 use crate::output;
-use crate::settings::endpoint::Target;
 
-/// One of the agents of a client.
-pub(super) struct Route {
-    pub(super) target: Target,
-    pub(super) http: Agent,
-    /// The time of its last failure, unless it has responded since.
-    failed_at: Mutex<Option<Instant>>,
-}
-
-/// The time for which an agent that has failed is tried last.
-const AVOIDED: Duration = Duration::from_secs(30);
 /// The time for a connection while another agent remains. Kubernetes drops the packets for a Service
 /// without a local pod.
 const CONNECT: Duration = Duration::from_secs(1);
-
-impl Route {
-    pub(super) const fn new(target: Target, http: Agent) -> Self {
-        Self { target, http, failed_at: Mutex::new(None) }
-    }
-
-    fn is_avoided(&self) -> bool {
-        lock(&self.failed_at).is_some_and(|at| at.elapsed() < AVOIDED)
-    }
-}
 
 /// The failures after which a request may go to another agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +77,7 @@ impl Client {
                     it @ (Failure::Unreachable(_) | Failure::Refused { status: 502..=504, .. }),
                 ) => it,
                 result => {
-                    *lock(&route.failed_at) = None;
+                    route.note_response();
                     for failed in news {
                         let used = &route.target;
                         output::warn(&format!(
@@ -109,7 +87,7 @@ impl Client {
                     return result.map(|response| (client, response));
                 }
             };
-            if lock(&route.failed_at).replace(Instant::now()).is_none() {
+            if route.note_failure() {
                 news.push(&route.target);
             }
             if moves == Moves::UnlessSent && is_sent {
@@ -126,7 +104,7 @@ impl Client {
     /// Notes that this client's agent has failed in the middle of a response.
     pub(super) fn avoid(&self) {
         for route in self.routes.iter().filter(|route| route.target == self.target) {
-            *lock(&route.failed_at) = Some(Instant::now());
+            route.note_failure();
         }
     }
 

@@ -3,6 +3,7 @@
 mod dial;
 mod failover;
 mod follow;
+mod route;
 #[cfg(unix)]
 mod socket;
 mod streams;
@@ -18,13 +19,12 @@ use mingle::sync::lock;
 use mingle::transport::unstable::explain;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
-use tokio_rustls::rustls::{self, ClientConfig};
+use tokio_rustls::rustls;
 use ureq::http::{Method, Response, StatusCode, header};
-use ureq::unversioned::transport::TcpConnector;
 use ureq::{Agent, Body, Error, RequestBuilder};
 
-use self::failover::Route;
 pub(crate) use self::follow::{Step, gap_json, gap_line};
+use self::route::Route;
 pub(crate) use self::streams::read_ahead;
 use crate::api::Problem;
 use crate::exit::Failure;
@@ -61,31 +61,6 @@ type Accepted = (Client, Response<Body>);
 
 fn answer<T: DeserializeOwned>((client, response): Accepted) -> Result<T, Failure> {
     serde_json::from_slice(&client.body(response)?).map_err(|_| client.not_an_agent())
-}
-
-fn route(target: Target, trust: Option<&Arc<ClientConfig>>) -> Result<Route, Failure> {
-    let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
-    let config = config.build();
-    let http = match &target {
-        Target::Url(url) if url.starts_with("https:") => {
-            let Some(trust) = trust else {
-                return Err(Failure::Invalid(format!(
-                    "no certificate is trusted for {target}; give --http-ca or MINGLE_HTTP_CA"
-                )));
-            };
-            tls::agent(config, Arc::clone(trust))
-        }
-        Target::Url(_) => dial::agent(config, TcpConnector::default()),
-        #[cfg(unix)]
-        Target::Socket(path) => socket::agent(config, path),
-        #[cfg(not(unix))]
-        Target::Socket(_) => {
-            return Err(Failure::Invalid(format!(
-                "{target}: this system has no Unix sockets; use an address"
-            )));
-        }
-    };
-    Ok(Route::new(target, http))
 }
 
 /// Returns `true` if TLS failed.
@@ -147,6 +122,10 @@ struct MemberLike {
     _state: IgnoredAny,
 }
 
+/// The time for a connection to the last agent. A command that may take a minute must not wait that long
+/// for an address that drops packets.
+const LAST_CONNECT: Duration = Duration::from_secs(10);
+
 /// The longest response, in bytes. Far more than a list of all members takes.
 const MAX_ANSWER: u64 = 1 << 30;
 
@@ -177,7 +156,7 @@ impl Client {
         }
         let authorization = Arc::new(Mutex::new(authorization(token_file.as_deref())?));
         let trust = agent.http_ca.as_deref().map(access::trust_unrevoked).transpose()?;
-        let routes = targets.into_iter().map(|target| route(target, trust.as_ref()));
+        let routes = targets.into_iter().map(|target| Route::new(target, trust.as_ref()));
         let routes: Arc<[Route]> = routes.collect::<Result<_, _>>()?;
         Ok(Self {
             http: routes[0].http.clone(),
@@ -244,8 +223,7 @@ impl Client {
     /// Limits the time for the whole response.
     fn limited<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
         let left = self.left().map_or(self.timeout, |left| left.min(self.timeout));
-        // A command that may take a minute must not wait that long for an address that drops packets.
-        let connect = self.connect_within.unwrap_or(super::TIMEOUT);
+        let connect = self.connect_within.unwrap_or(LAST_CONNECT);
         request.config().timeout_global(Some(left)).timeout_connect(Some(connect)).build()
     }
 

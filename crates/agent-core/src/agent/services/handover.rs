@@ -16,18 +16,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
-use super::results::Results;
+use super::saved::Parcel;
 use super::{Offers, TARGET};
 use crate::agent::Agent;
 use crate::output;
-
-/// The state of an agent's services. It travels as JSON, so that it can get new fields.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Parcel {
-    /// The content of the file `NAME.services`.
-    pub(super) saved: String,
-    pub(super) results: Results,
-}
 
 /// Asks a member to keep the sender's [`Parcel`] for this time.
 #[derive(Serialize, Deserialize)]

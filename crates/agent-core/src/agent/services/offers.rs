@@ -14,10 +14,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
-use super::handover::Parcel;
 use super::monitor::Monitor;
 use super::results::{ResultFile, Results};
-use super::saved::{self, Saved};
+use super::saved::{self, Parcel, Saved};
 use super::table::{Drain, NodeMonitor, Offer, OwnCheck, Table};
 use super::{Catalogue, TARGET};
 use crate::advice::Advice;

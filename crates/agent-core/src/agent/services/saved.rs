@@ -8,6 +8,7 @@ use mingle::durable;
 use mingle_services::ConsulFields;
 use serde::{Deserialize, Serialize};
 
+use super::results::Results;
 use crate::api::services::{CheckDefinition, ConsulCheck, Form, ServiceDefinition};
 use crate::exit::Failure;
 use crate::output;
@@ -24,6 +25,14 @@ pub(super) struct Saved {
     pub(super) node_checks: Vec<CheckDefinition>,
     /// The reason for the maintenance of the node.
     pub(super) maintenance: Option<String>,
+}
+
+/// The state that a restarting agent leaves with others. It travels as JSON, so that it can get new fields.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Parcel {
+    /// The content of the file `NAME.services`.
+    pub(super) saved: String,
+    pub(super) results: Results,
 }
 
 /// mingle 0.3 reads the first three fields. It ignores others here, but no new one in a service.
