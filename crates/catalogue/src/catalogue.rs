@@ -21,7 +21,8 @@ use crate::{Checks, Doubt, Hash, Instance, Instances, Status};
 #[derive(Debug)]
 pub struct Catalogue {
     local: Arc<str>,
-    members: BTreeMap<Arc<str>, Record>,
+    /// In boxes, because about half of the places in a tree are empty.
+    members: BTreeMap<Arc<str>, Box<Record>>,
     /// The lists of the members that have left, which most will announce again after a restart.
     parted: BTreeMap<Arc<str>, Hash>,
     /// The number of members that answer, this node included.
@@ -79,7 +80,7 @@ impl Catalogue {
     #[must_use]
     pub fn new(local: &str, ip: IpAddr, version: u64) -> Self {
         let local = Arc::<str>::from(local);
-        let record = Record::new(ip, Presence::Alive, Duration::ZERO);
+        let record = Box::new(Record::new(ip, Presence::Alive, Duration::ZERO));
         Self {
             members: BTreeMap::from([(Arc::clone(&local), record)]),
             local,
@@ -117,7 +118,7 @@ impl Catalogue {
         self.counters.refused += u64::from(announced == Some(None));
         let before = self.members.entry(Arc::clone(&name)).or_insert_with(|| {
             self.answering += usize::from(presence.answers());
-            Record::new(ip, presence, now)
+            Box::new(Record::new(ip, presence, now))
         });
         let was_dead = !before.presence.is_live()
             && !self.isolation.excuses(&name)
@@ -157,7 +158,7 @@ impl Catalogue {
 
     /// Notes that `source` has passed on the last change of a member. It is asked first for the definitions.
     pub fn handle_source(&mut self, name: &str, source: &str) {
-        let missing = self.members.get(name).and_then(Record::missing);
+        let missing = self.members.get(name).and_then(|record| record.missing());
         let source =
             self.members.get_key_value(source).filter(|it| can_ask(&self.local, it.0, it.1));
         if let Some((hash, (source, _))) = missing.zip(source) {
