@@ -147,7 +147,7 @@ impl Target {
             if plaintext == Plaintext::Here {
                 return Err(Failure::Invalid(format!(
                     "{authority} may be another machine, and plain HTTP is not encrypted; use \
-                     https://{authority}, or --http-insecure in a trusted network"
+                     https://{authority} in --http or {VARIABLE}, or --http-insecure in a trusted network"
                 )));
             }
             return Ok(Self::Url(format!("http://{authority}")));

@@ -150,8 +150,10 @@ fn an_empty_variable_is_ignored_and_a_wrong_one_is_named() {
         let told = sentence(&["agent"], &with_variable(name, value, &["agent"]), 2);
         assert!(told.starts_with(&format!("the variable {name}: \"{value}\" ")), "{told}");
     }
+    let told = sentence(&["members"], &with_variable("MINGLE_HTTP", "x:y", &["members"]), 2);
+    assert!(told.starts_with("the variable MINGLE_HTTP: \"x:y\" "), "{told}");
     let told = sentence(&["members"], &with_variable("MINGLE_HTTP", "x", &["members"]), 2);
-    assert!(told.starts_with("the variable MINGLE_HTTP: \"x\" "), "{told}");
+    assert!(told.contains("use https://x:7374 in --http or MINGLE_HTTP"), "{told}");
     let args = ["config", "print", "--json"];
     let output = with_variable("MINGLE_RETRY_JOIN", "10.0.0.1, 10.0.0.2,", &args);
     let told: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
