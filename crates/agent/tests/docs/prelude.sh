@@ -8,7 +8,10 @@ only_parse=${DOCS_ONLY_PARSE:-}
 
 mingle() {
     if [ -n "$only_parse" ]; then
-        command mingle "$@" --help > /dev/null
+        # After `--`, the flag would belong to another command.
+        local own=()
+        while [ $# -gt 0 ] && [ "$1" != -- ]; do own+=("$1"); shift; done
+        command mingle "${own[@]}" --help > /dev/null
         return
     fi
     case " $* " in
