@@ -19,7 +19,7 @@ const PYTHON: [&str; 11] = [
     "interop/clients/sequences.py",
     "interop/clients/stage.py",
     "xtask/src/package/engines",
-    "xtask/src/windows/cluster.py",
+    "xtask/src/windows/cases.py",
 ];
 /// The folder of tests in Python, which need no annotations.
 const TESTS: &str = "interop/clients";

@@ -33,7 +33,7 @@ const TOOLS: [(&str, &str); 5] = [
     ("python3", "python3"),
 ];
 
-/// Runs the cases in `cluster.py`.
+/// Runs the cases in `cases.py`.
 ///
 /// # Errors
 ///
@@ -47,7 +47,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     };
     let check = |agent: &Path, logs: &Path| {
         let mut cases = Command::new("python3");
-        cases.arg(sources.join("cluster.py")).arg(agent).arg(path::absolute(&folder)?);
+        cases.arg(sources.join("cases.py")).arg(agent).arg(path::absolute(&folder)?);
         shell(cases.arg(logs).arg(&options.filter))
     };
     options.isolated.run(prepare, || agent::for_tests(&[]), check)

@@ -1,6 +1,6 @@
 // The command that the cases run in locks, handlers and checks.
 //
-//   worker work    connects to cluster.py, and obeys it
+//   worker work    connects to cases.py, and obeys it
 //   worker parent  starts "worker work", and waits for it
 //   worker orphan  starts "worker work", and exits
 
@@ -8,7 +8,7 @@
 #include <windows.h>
 #include <string.h>
 
-#define PORT 9000 // WORKERS in cluster.py
+#define PORT 9000 // WORKERS in cases.py
 
 static SOCKET test;
 
