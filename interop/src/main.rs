@@ -7,11 +7,11 @@
 //! scenario gets what it needs from its [`context::Context`].
 //!
 //! A *chaos case* puts each process into its own network namespace and drops packets between them.
-//! [`run_chaos`] runs these cases.
+//! [`chaos::run_chaos`] runs these cases.
 //!
-//! A *soak* uses every feature of five agents in a loop, and watches their costs: [`run_soak`].
+//! A *soak* uses every feature of five agents in a loop, and watches their costs: [`soak`].
 //!
-//! [`install()`] downloads the peers from Debian's archive and unpacks them into a directory. It
+//! [`peers`] downloads the peers from Debian's archive and unpacks them into a directory. It
 //! installs nothing on the system.
 
 #[cfg(unix)]
