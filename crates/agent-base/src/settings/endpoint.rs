@@ -140,6 +140,12 @@ impl Target {
     /// Parses everything that [`ListenAddress`] accepts, hostnames and `https://HOST:PORT`. Refuses plain
     /// HTTP to another machine unless `plaintext` allows it.
     fn parse(given: &str, plaintext: Plaintext) -> Result<Self, Failure> {
+        let given = &match given.split_once("://") {
+            Some((scheme, rest)) if !given.starts_with(SOCKET) => {
+                format!("{}://{rest}", scheme.to_ascii_lowercase())
+            }
+            _ => given.to_owned(),
+        };
         if let Some(rest) = given.strip_prefix("https://") {
             return secure(given, rest.strip_suffix('/').unwrap_or(rest));
         }
@@ -311,6 +317,7 @@ mod tests {
             ("localhost,127.0.0.1,,[::1]:1", "http://127.0.0.1:7374 http://[::1]:1"),
             ("unix:a,b, http://b", "unix:a,b http://b:7374"),
             ("unix:80", "unix:80"),
+            ("HTTP://a,Https://b", "http://a:7374 https://b:7374"),
             ("https://user:pass,word@a,https://b", "https://a:7374 https://b:7374"),
         ];
         for (text, expected) in table {

@@ -1,5 +1,6 @@
 //! Moves a request to the next agent of `--http`, where that is safe.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use ureq::http::{Method, Response};
@@ -10,8 +11,8 @@ use super::{Accepted, Client, dial};
 use crate::exit::Failure;
 use crate::output;
 
-/// The time for a connection while another agent remains. Kubernetes drops the packets for a Service
-/// without a local pod.
+/// The time for a connection and a first response while another agent remains. Kubernetes drops the
+/// packets for a Service without a local pod.
 const CONNECT: Duration = Duration::from_secs(1);
 
 /// The failures after which a request may go to another agent.
@@ -63,13 +64,22 @@ impl Client {
         let moves = Moves::of(&method, path);
         let order = if moves == Moves::Never { vec![&self.routes[0]] } else { self.order() };
         let (mut failures, mut news) = (Vec::new(), Vec::new());
-        for (tried, route) in order.iter().enumerate() {
+        // A renewal has no time for a second round trip, and has its backup.
+        let needs_test = |route: &Route| route.is_new() && !path.starts_with("/v1/leases/");
+        let mut left = VecDeque::from_iter(order.iter().map(|route| (*route, needs_test(route))));
+        while let Some((route, needs_test)) = left.pop_front() {
             let client = Self {
                 target: route.target.clone(),
                 http: route.http.clone(),
-                connect_within: (tried + 1 < order.len()).then_some(CONNECT),
+                connect_within: (!left.is_empty()).then_some(CONNECT),
                 ..self.clone()
             };
+            if needs_test && !left.is_empty() && client.is_silent() {
+                // It may be only slow, so it still gets the request if all others fail.
+                news.extend(route.note_failure().then_some(&route.target));
+                left.push_back((route, false));
+                continue;
+            }
             let sent = send(&client).map_err(dial::cause);
             let is_sent = !matches!(sent, Err((_, false)));
             let failure = match client.accepted(sent) {
@@ -78,7 +88,7 @@ impl Client {
                 ) => it,
                 result => {
                     route.note_response();
-                    for failed in news {
+                    for failed in news.into_iter().filter(|it| **it != route.target) {
                         let used = &route.target;
                         output::warn(&format!(
                             "the agent at {failed} is unavailable; using {used}"
@@ -99,6 +109,15 @@ impl Client {
             }
         }
         Err(summary(failures, moves == Moves::Never && self.routes.len() > 1))
+    }
+
+    /// Returns `true` if the agent does not respond in time. The system accepts connections for a frozen
+    /// agent, which would keep a write and apply it when it thaws.
+    fn is_silent(&self) -> bool {
+        let request = self.within(CONNECT).limited(self.http.get(self.url("/healthz")));
+        // Reading the body keeps the connection for the request.
+        let read = request.call().and_then(|mut response| response.body_mut().read_to_vec());
+        matches!(read.map_err(dial::cause), Err((Error::Timeout(_), _)))
     }
 
     /// Notes that this client's agent has failed in the middle of a response.

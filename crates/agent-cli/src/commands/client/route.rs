@@ -1,5 +1,6 @@
 //! The connections to one agent, and the memory of its last failure.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ pub(super) struct Route {
     pub(super) http: Agent,
     /// The time of its last failure, unless it has responded since.
     failed_at: Mutex<Option<Instant>>,
+    has_responded: AtomicBool,
 }
 
 /// The time for which an agent that has failed is tried last.
@@ -47,7 +49,17 @@ impl Route {
                 )));
             }
         };
-        Ok(Self { target, http, failed_at: Mutex::default() })
+        Ok(Self {
+            target,
+            http,
+            failed_at: Mutex::default(),
+            has_responded: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns `true` until the agent has responded once.
+    pub(super) fn is_new(&self) -> bool {
+        !self.has_responded.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_avoided(&self) -> bool {
@@ -61,5 +73,6 @@ impl Route {
 
     pub(super) fn note_response(&self) {
         *lock(&self.failed_at) = None;
+        self.has_responded.store(true, Ordering::Relaxed);
     }
 }

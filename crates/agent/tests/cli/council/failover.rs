@@ -1,6 +1,6 @@
 //! Commands with several agents in `--http`.
 
-use std::io::Read as _;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::Command;
 
@@ -91,7 +91,38 @@ fn a_write_that_may_have_arrived_is_not_repeated() {
     let (a, listener) = (Agent::start("a", &[]), TcpListener::bind("127.0.0.1:0").unwrap());
     let first = listener.local_addr().unwrap().to_string();
     let mut writer = Running::start(&mut through(&[&first, &a.http], "kv put key 1", ""));
-    listener.accept().unwrap().0.read_exact(&mut [0; 3]).unwrap();
+    let mut stream = listener.accept().unwrap().0;
+    assert!(BufReader::new(&stream).lines().any(|line| line.unwrap().is_empty()));
+    stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").unwrap();
+    let mut method = [0; 3];
+    stream.read_exact(&mut method).unwrap();
+    assert_eq!(&method, b"PUT");
+    drop(stream);
     assert_eq!(writer.end(), Some(3));
     assert_eq!(through(&[&a.http], "kv get key", "").output().unwrap().status.code(), Some(1));
+}
+
+#[test]
+fn a_frozen_agent_gets_no_request_that_another_can_serve() {
+    let (a, _folder) = founded(&[]);
+    let frozen = Agent::start("frozen", &[]);
+    frozen.signal("-STOP");
+    for words in ["kv put key 1", "event deploy", "lock x --timeout 5s -- true"] {
+        let output = through(&[&frozen.http, &a.http], words, "").output().unwrap();
+        assert!(output.status.success(), "{words}: {output:?}");
+    }
+    frozen.signal("-CONT");
+    let has_key = |agent: &Agent| through(&[&agent.http], "kv get key", "").output().unwrap();
+    assert_eq!([&a, &frozen].map(|agent| has_key(agent).status.code()), [Some(0), Some(1)]);
+}
+
+#[test]
+fn a_slow_agent_still_gets_the_request_when_all_others_are_down() {
+    let (slow, listener) = (Agent::start("slow", &[]), TcpListener::bind("127.0.0.1:0").unwrap());
+    let second = listener.local_addr().unwrap().to_string();
+    slow.signal("-STOP");
+    let mut writer = Running::start(&mut through(&[&slow.http, &second], "kv put key 1", ""));
+    drop((listener.accept().unwrap(), listener));
+    slow.signal("-CONT");
+    assert_eq!(writer.end(), Some(0));
 }
