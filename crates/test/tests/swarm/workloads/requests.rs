@@ -25,7 +25,8 @@ use crate::site::Site;
 pub(super) struct Requests {
     for_one: Ledger,
     for_all: Ledger,
-    /// The requests for one member whose connections have ended on a healthy network.
+    /// The requests for one member whose connections have ended on a healthy network, after that member
+    /// had begun to leave. A relay that fails can end them earlier.
     disconnected: RefCell<Vec<u64>>,
     /// The time that each member takes for each open request; `MAX` if it never responds.
     work: RefCell<BTreeMap<u64, BTreeMap<String, Duration>>>,
@@ -233,6 +234,7 @@ impl Requests {
                 self.for_one.fail(number, &error);
                 if matches!(error, CallError::Unclear { why: Unclear::Disconnected, .. })
                     && fleet.witnesses(began).iter().any(|it| it.run.id == member.run.id)
+                    && self.for_one.get(number).arrivals.iter().any(|run| run.is_leaving.get())
                 {
                     self.disconnected.borrow_mut().push(number);
                 }
