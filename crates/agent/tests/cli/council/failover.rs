@@ -124,5 +124,5 @@ fn a_slow_agent_still_gets_the_request_when_all_others_are_down() {
     let mut writer = Running::start(&mut through(&[&slow.http, &second], "kv put key 1", ""));
     drop((listener.accept().unwrap(), listener));
     slow.signal("-CONT");
-    assert_eq!(writer.end(), Some(0));
+    assert_eq!((&*writer.line(), writer.end()), ("written, confirmed by slow", Some(0)));
 }
