@@ -44,6 +44,9 @@ pub(super) struct Options {
     /// so checks time out.
     #[arg(long)]
     shared_listener: bool,
+    /// Start mingle's agents without a service, like those of Serf.
+    #[arg(long)]
+    no_service: bool,
     #[command(flatten)]
     pace: Pace,
     /// Also measure this program of mingle, such as an earlier version.
@@ -89,7 +92,8 @@ fn measure(options: &Options, agent: &Path, logs: &Path) -> Result<()> {
     let mut failed = Vec::new();
     for (name, kind, program) in programs {
         let Some(program) = program else { continue };
-        let system = System { kind, program: path::absolute(program)? };
+        let system =
+            System { kind, program: path::absolute(program)?, has_service: !options.no_service };
         report::print_heading(&system.version()?, options.nodes);
         let fleet = Fleet::new(system, &logs.join(name), options.nodes, options.pace)?;
         if let Err(error) = Day::run(fleet, steps) {

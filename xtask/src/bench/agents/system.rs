@@ -29,6 +29,8 @@ pub(super) enum Kind {
 pub(super) struct System {
     pub(super) kind: Kind,
     pub(super) program: PathBuf,
+    /// `false` if mingle's agents offer no service, like those of Serf.
+    pub(super) has_service: bool,
 }
 
 /// The identity of one agent.
@@ -85,7 +87,9 @@ impl System {
                 .args(["--name", name, "--bind", ip, "--keyring-file", &keys])
                 .args(["--state", &site.file("state"), "--log-format", "json"])
                 .arg(format!("--http=unix:{}", site.socket().display()))
-                .arg(format!("--service=web:{SERVICE_PORT},id=web-{name}"))
+                .args(
+                    self.has_service.then(|| format!("--service=web:{SERVICE_PORT},id=web-{name}")),
+                )
                 .args(seeds.map(|seed| format!("--retry-join={seed}"))),
             Kind::Serf => command
                 .args(["-node", name, "-bind", ip, "-keyring-file", &keys])
@@ -100,7 +104,7 @@ impl System {
         Ok(command)
     }
 
-    /// Returns the number of healthy instances that an agent lists, or of live members for Serf.
+    /// Returns the number of healthy instances that an agent lists, or of live members without services.
     pub(super) fn healthy(&self, site: &Site) -> Result<u64> {
         let live = |stats: &Value| {
             let [all, failed, left] = ["members", "failed", "left"]
@@ -108,6 +112,10 @@ impl System {
             all?.checked_sub(failed? + left?)
         };
         let count = match self.kind {
+            Kind::Mingle if !self.has_service => {
+                let members = site.json("GET /v1/members?state=alive", "")?;
+                members.as_array().map(|all| all.len() as u64)
+            }
             Kind::Mingle => site.json("GET /v1/services", "")?[0]["passing"].as_u64(),
             Kind::Serf => {
                 let info = self.serf(site, &["info", "-format=json"], &[])?;
