@@ -118,6 +118,39 @@ fn large_writes_cross_each_link_once() {
 }
 
 #[test]
+fn a_small_write_does_not_wait_for_the_large_values_of_another_store() {
+    for name in ["default", "large"] {
+        for_seeds(0..2, move |world| async move {
+            let hub = hub(&world, "hub", 1).await;
+            let (edge, _site) = edge(&world, "edge", 4 * MBIT);
+            let mut large = Vec::new();
+            for member in hub.iter().chain(&edge) {
+                let open = async move |(node, store): &(Cluster, Store)| match name {
+                    "default" => store.clone(),
+                    _ => Store::open(node, name).await.unwrap(),
+                };
+                large.push(member.run(open).await);
+            }
+            world.sleep(60 * SECOND).await;
+            let store = large[1].clone();
+            let writes = hub[1].run(async move |_| {
+                for number in 0..4 {
+                    store.put(format!("large/{number}"), vec![7; 1_000_000]).await.unwrap();
+                }
+            });
+            writes.await;
+            world.sleep(SECOND / 2).await;
+            write(&hub[2], "small", 1, 10).await;
+            let took = wait_for(&world, &edge, "small", 1).await;
+            println!("behind large values in the store {name}: {took:?}");
+            assert!(name == "default" || took < 2 * SECOND, "{took:?}");
+            let has_all = || large.iter().all(|store| store.list("large").len() == 4);
+            assert!(name == "default" || !has_all(), "the link was idle");
+        });
+    }
+}
+
+#[test]
 fn a_store_arrives_over_a_link_that_keeps_dropping_out() {
     for_seeds(0..2, |world| async move {
         let hub = hub(&world, "hub", 200).await;
