@@ -42,3 +42,15 @@ fn the_traffic_for_each_joining_member_grows_at_most_logarithmically() {
         limits = costs;
     }
 }
+
+/// The bytes per agent and restarted member. A change of 5 % in either direction needs a reason.
+const ROLLING_RESTART: f64 = 3326.0;
+
+#[test]
+fn the_traffic_of_a_rolling_restart_stays_as_recorded() {
+    let bytes = relative_costs(40)[1] * 40_f64.ln();
+    assert!(
+        (bytes / ROLLING_RESTART - 1.0).abs() < 0.05,
+        "{bytes:.0} instead of {ROLLING_RESTART}"
+    );
+}
