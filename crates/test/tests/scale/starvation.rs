@@ -36,8 +36,8 @@ async fn idle_bytes(world: &World, fleet: &Fleet) -> usize {
 
 /// Runs a rolling restart in which one of `every` hosts has a quota. With lower quotas than in
 /// these tests, single pauses can outlast a suspicion before any node has seen late refutations.
-fn restart_throttled(every: usize, quota: u32) {
-    for_seeds(0..if crate::is_long() { 6 } else { 1 }, |world| async move {
+fn restart_throttled(every: usize, quota: u32, seeds: u64) {
+    for_seeds(0..if crate::is_long() { 6 * seeds } else { seeds }, |world| async move {
         let fleet = Fleet::start(&world, 24).await;
         let before = idle_bytes(&world, &fleet).await;
         for (host, meter) in fleet.hosts.iter().zip(&fleet.meters).step_by(every) {
@@ -59,10 +59,10 @@ fn restart_throttled(every: usize, quota: u32) {
 
 #[test]
 fn no_member_is_declared_dead_while_all_are_starved() {
-    restart_throttled(1, 80);
+    restart_throttled(1, 80, 1);
 }
 
 #[test]
 fn no_member_is_declared_dead_while_a_third_are_throttled() {
-    restart_throttled(3, 100);
+    restart_throttled(3, 100, 5);
 }

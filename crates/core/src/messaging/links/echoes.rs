@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::hold::Hold;
 use crate::host::random;
 use crate::host::runtime::timeout;
 use crate::messaging::{CodecMessage, Messaging, OnlyPostcard, notes};
@@ -27,7 +28,7 @@ impl CodecMessage for Echo {
 }
 
 /// Returns `true` if the member sends a packet back.
-pub(super) async fn pass(messaging: &Messaging, member: &str) -> bool {
+pub(super) async fn pass(messaging: &Messaging, member: &str, hold: &Hold) -> bool {
     let (shared, ticket) = (&messaging.shared, random());
     let began = shared.clock.now();
     for tries in 0..TRIES {
@@ -36,10 +37,19 @@ pub(super) async fn pass(messaging: &Messaging, member: &str) -> bool {
         notes::send_directly(messaging, member, &Echo { ticket, is_response: false });
         let is_back = |route: Option<&Route>| route.is_some_and(|route| route.echo == ticket);
         let pause = PAUSE + known.round_trips.allowance() / (2 * TRIES);
-        if timeout(pause, shared.traffic.routes.until(member, is_back)).await.is_ok() {
-            if tries == 0 {
-                known.round_trips.add(shared.clock.now().since(began));
-            }
+        let echo = || shared.traffic.routes.until(member, is_back);
+        let mut has_passed = timeout(pause, echo()).await.is_ok();
+        if has_passed && tries == 0 {
+            known.round_trips.add(shared.clock.now().since(began));
+        }
+        has_passed = has_passed
+            || tokio::select! {
+                biased;
+                () = echo() => true,
+                () = hold.wait(shared, &known) => false,
+            };
+        if has_passed {
+            hold.release();
             return true;
         }
     }

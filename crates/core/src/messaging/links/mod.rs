@@ -1,6 +1,7 @@
 //! Tests the links that are in doubt, and keeps their routes up to date.
 
 pub(crate) mod echoes;
+mod hold;
 pub(super) mod trials;
 pub(super) mod tunnel;
 
@@ -10,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::info;
 
+use self::hold::{Hold, is_suspect};
 use self::trials::Search;
 use super::Messaging;
 use crate::history::member::Member;
@@ -112,6 +114,10 @@ impl Link<'_> {
             sleep(least).await;
             let is_doubted = |route: Option<&Route>| route.is_none_or(|it| it.is_doubted);
             let _ = timeout(pause.saturating_sub(least), routes.until(name, is_doubted)).await;
+            // No other member reaches a suspect either.
+            while is_blocked && is_suspect(&self.messaging.shared, name) {
+                sleep(PATIENCE).await;
+            }
             let is_used = routes.read(name, |route| route.used.elapsed() < UNUSED) == Some(true);
             let is_relayed =
                 fault.connections.relay().is_some() && self.messaging.sessions.is_open(name);
@@ -125,8 +131,9 @@ impl Link<'_> {
     async fn test(&self, member: &Arc<Member>, search: &mut Search) -> Option<BrokenLink> {
         let (routes, name) = (self.routes(), &**self.name);
         let Messaging { shared, sessions, .. } = &**self.messaging;
+        let hold = Hold::new();
         let streams = async {
-            let connections = search.run(shared, member, routes.connections(name)).await;
+            let connections = search.run(shared, member, routes.connections(name), &hold).await;
             routes.change(name, |route| {
                 (route.connections, route.tests) = (connections.clone(), route.tests + 1);
             });
@@ -137,7 +144,7 @@ impl Link<'_> {
             connections
         };
         let packets = async {
-            let are_lost = !echoes::pass(self.messaging, name).await;
+            let are_lost = !echoes::pass(self.messaging, name, &hold).await;
             routes.change(name, |route| {
                 route.loses_packets = are_lost;
                 if are_lost {

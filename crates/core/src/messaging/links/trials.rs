@@ -10,6 +10,7 @@ use mingle_wire::messaging::Opening;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::hold::Hold;
 use crate::history::member::Member;
 use crate::host::random;
 use crate::host::runtime::{JoinSet, timeout};
@@ -51,6 +52,7 @@ impl Search {
         shared: &Arc<Shared>,
         member: &Arc<Member>,
         present: Connections,
+        hold: &Hold,
     ) -> Connections {
         let (passed, trips) = (std::mem::take(&mut self.passed), &member.round_trips);
         let mut is_full = false;
@@ -71,7 +73,7 @@ impl Search {
                 (false, false) => {}
             }
         }
-        let found = race(shared, member, self.relays(shared, member, present.relay())).await;
+        let found = race(shared, member, self.relays(shared, member, present.relay()), hold).await;
         self.failed = if found == Connections::Blocked { self.failed.saturating_add(1) } else { 0 };
         if is_full && found == Connections::Blocked { present } else { found }
     }
@@ -102,16 +104,24 @@ impl Search {
 
 /// Tries the direct link and the relays. The direct link starts earlier and may finish later, because
 /// a member that is only slow responds on all ways at about the same time.
-async fn race(shared: &Arc<Shared>, member: &Arc<Member>, relays: Vec<Arc<str>>) -> Connections {
+async fn race(
+    shared: &Arc<Shared>,
+    member: &Arc<Member>,
+    relays: Vec<Arc<str>>,
+    hold: &Hold,
+) -> Connections {
     let (failed, trips) = (Flag::new(), &member.round_trips);
     let direct = async {
-        if trial(shared, member, None).await.is_err() {
+        let connected = connect(shared, member, None, &|| hold.begin()).await;
+        hold.release();
+        if async { exchange(connected?).await }.await.is_err() {
             failed.settle(true);
             pending::<()>().await;
         }
     };
     let others = async {
         let _ = timeout(PATIENCE + trips.measured_handshakes(), failed.wait()).await;
+        hold.wait(shared, member).await;
         let (began, limit) = (Instant::now(), LIMIT + trips.allowance());
         let relay = timeout(limit, first_to_pass(shared, member, relays)).await.ok().flatten();
         let rest = match relay {
@@ -138,7 +148,7 @@ async fn first_to_pass(
     let mut trials = JoinSet::from_iter(relays.into_iter().map(|relay| {
         let (shared, member, turn) = (Arc::clone(shared), Arc::clone(member), Arc::clone(&turn));
         async move {
-            let records = connect(&shared, &member, Some(&relay)).await.ok()?;
+            let records = connect(&shared, &member, Some(&relay), &|| ()).await.ok()?;
             let _turn = turn.acquire().await;
             exchange(records).await.ok().map(|()| relay)
         }
@@ -156,7 +166,7 @@ async fn trial(
     member: &Member,
     relay: Option<&Arc<str>>,
 ) -> Result<(), ErrorKind> {
-    exchange(connect(shared, member, relay).await?).await
+    exchange(connect(shared, member, relay, &|| ()).await?).await
 }
 
 /// Returns `None` if the link works, but the member has too many streams.
@@ -164,8 +174,13 @@ async fn connect(
     shared: &Arc<Shared>,
     member: &Member,
     relay: Option<&Arc<str>>,
+    on_accepted: &(dyn Fn() + Sync),
 ) -> Result<Option<Records>, ErrorKind> {
-    let opening = dialing::open_via(shared, member, Opening::Test, relay.cloned(), &|| true);
+    let is_wanted = || {
+        on_accepted();
+        true
+    };
+    let opening = dialing::open_via(shared, member, Opening::Test, relay.cloned(), &is_wanted);
     match Box::pin(opening).await.map_err(|error| error.kind())? {
         Ok(records) => Ok(Some(records)),
         Err(NotSent::Busy) => Ok(None),
