@@ -1,14 +1,15 @@
 //! Broadcasts verdicts and refutations, which should reach all members at once. They also travel by
-//! gossip, as all claims do.
+//! gossip, as all claims do except the announcement of a leave.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use mingle_wire::native::UrgentClaim;
-use mingle_wire::{Message, memberlist};
+use mingle_wire::{Alive, Message, State, memberlist};
 
 use super::Node;
-use crate::{Counter, Via};
+use crate::members::MemberKey;
+use crate::{Counter, Gossip, Via};
 
 /// The time after which a node may broadcast one more claim. With the size of the bucket this makes
 /// ten in the first second.
@@ -41,7 +42,11 @@ impl Node {
         match memberlist::decode_message(urgent.claim) {
             Ok(Message::Alive(alive)) => {
                 self.counters.count(Counter::AlivesReceived);
+                let leaver = self.announced_leaver(&alive);
                 self.on_alive_packet(from, &alive);
+                if let Some(key) = leaver {
+                    self.broadcasts.remove(key);
+                }
             }
             Ok(Message::Dead(dead)) => {
                 self.counters.count(Counter::DeadsReceived);
@@ -50,5 +55,23 @@ impl Node {
             Ok(_) => self.counters.refuse(mingle_wire::DecodeError::UnsupportedType),
             Err(reason) => self.counters.refuse(reason),
         }
+    }
+
+    /// Returns the member that announces its leave in this broadcast, if that needs no gossip. A shutdown
+    /// also sends each member a notice, and an exchange of views repairs any other miss.
+    fn announced_leaver(&self, alive: &Alive<'_>) -> Option<MemberKey> {
+        if !alive.versions.is_leaving() || self.config.rules.gossip != Gossip::Adaptive {
+            return None;
+        }
+        let key = self.members.find(alive.node).filter(|&key| key != MemberKey::LOCAL)?;
+        let held = self.members.get(key);
+        let has_no_other_news = if held.profile.versions().is_leaving() {
+            // The notice was faster. A higher incarnation would be a refutation or new tags.
+            held.incarnation == alive.incarnation
+        } else {
+            !self.broadcasts.contains(key)
+        };
+        (has_no_other_news && held.state == State::Alive && self.fingerprints_show_misses())
+            .then_some(key)
     }
 }

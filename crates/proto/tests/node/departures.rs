@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mingle_proto::{
-    Change, Command, Config, Done, Event, Local, Node, RequestError, RequestId, SeedKind,
+    Change, Command, Config, Counter, Done, Event, Local, Node, RequestError, RequestId, SeedKind,
 };
 use mingle_wire::{Incarnation, Message, State, Versions};
 
@@ -80,6 +80,31 @@ fn an_announcement_reaches_all_at_once_and_later_members_too_until_a_restart() {
     world.run(10 * SECOND);
     assert!(world.all_see_all());
     assert!((0..=late).all(|viewer| !sees_leaving(&world, viewer, 1)));
+}
+
+#[test]
+fn an_announcement_is_gossiped_on_only_if_a_member_cannot_compare_views() {
+    for (last, is_gossiped) in [(0x95, false), (5, true)] {
+        let mut world = cluster(&[0x95, 0x95, 0x95, 0x95, last]);
+        let sent = |world: &World| world.nodes[2].counters().get(Counter::ClaimsSent);
+        let before = sent(&world);
+        world.command(1, ANNOUNCE);
+        world.run(5 * SECOND);
+        assert!((0..5).all(|viewer| sees_leaving(&world, viewer, 1)));
+        assert_eq!(sent(&world) > before, is_gossiped);
+    }
+}
+
+#[test]
+fn a_member_that_misses_an_announcement_and_its_gossip_still_learns_it() {
+    let mut world = cluster(&[0x95; 12]);
+    world.up[2] = false;
+    world.command(1, ANNOUNCE);
+    world.run(MOMENT);
+    world.up[2] = true;
+    world.set_rule(|from, to, _| (from, to) != (1, 2));
+    world.run(10 * SECOND);
+    assert!(sees_leaving(&world, 2, 1));
 }
 
 #[test]
