@@ -90,9 +90,13 @@ impl Peers {
     }
 
     pub(crate) fn received_from(&mut self, address: SocketAddr, writes: u64) {
+        let is_searching = self.has_new() && self.answering().count() < ENOUGH;
         self.contacts.retain(|contact| contact.address != address);
         self.contacts.truncate(MAX_CONTACTS - 1);
         self.contacts.push_front(Contact { address, unanswered: 0, retries: 0, writes });
+        if is_searching && self.answering().count() >= ENOUGH {
+            self.new.clear();
+        }
     }
 
     pub(crate) fn answering(&self) -> impl Iterator<Item = SocketAddr> {
