@@ -85,13 +85,14 @@ pub(super) async fn entries(
     let (store, [prefix, synced, undecided]) =
         (agent.stores.get(&name)?, parameters::read(query, ["prefix", "synced", "undecided"])?);
     let prefixes = caller.grant.visible_keys(&name, &prefix.unwrap_or_default())?;
+    let needs_sync = parameters::flag("synced", synced.as_deref())?;
     if parameters::flag("undecided", undecided.as_deref())? {
         let mut entries = store.undecided();
         entries.retain(|entry| has_prefix(entry, &prefixes));
         entries.sort_by(|one, other| one.key.cmp(&other.key));
         return Ok(list(entries.into_iter()));
     }
-    if parameters::flag("synced", synced.as_deref())? {
+    if needs_sync {
         agent.catalogue.check_met()?;
         agent.stores.await_synced(&name, &agent.cluster, &agent.catalogue).await?;
     }

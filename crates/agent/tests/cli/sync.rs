@@ -120,6 +120,7 @@ fn a_lone_agent_is_synced_and_a_partitioned_one_serves_its_saved_entries() {
     let mut a = Agent::start("a", &["--state", state]);
     let paths = ["/readyz?synced=true", "/readyz?verbose", "/readyz?synced=maybe"];
     assert_eq!(paths.map(|path| status(&a, path)), [200, 200, 400]);
+    assert_eq!(status(&a, "/v1/kv/default?undecided&synced=maybe"), 400);
     a.ask(&["kv", "put", "port", "80"]);
     a.kill();
     let a = Agent::start("a", &["--state", state, "--retry-join", &free()[0].to_string()]);
