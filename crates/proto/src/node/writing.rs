@@ -24,6 +24,9 @@ const MAX_PARTS: usize = 255;
 /// The largest payload that every IPv4 path delivers: 576 bytes less the longest headers.
 const SMALL_PACKET: usize = 508;
 
+/// The first version of the second dialect that has short claims.
+const SHORT_CLAIMS: u8 = 5;
+
 /// The encoding of a ping or an ack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
@@ -510,11 +513,24 @@ impl Node {
         buffer.clear();
         let mut parts = self.broadcasts.taken().peekable();
         parts.peek()?;
-        memberlist::write_packet(parts, buffer);
+        if self.reads_short_claims(recipient) {
+            memberlist::write_short_claims(parts, buffer);
+        } else {
+            memberlist::write_packet(parts, buffer);
+        }
         self.finish_claims();
         let used = buffer.len() + COMPOUND_OVERHEAD + PART_OVERHEAD;
         self.mark_for(recipient, buffer);
         Some(self.packet(to, checksum, most.saturating_sub(used)))
+    }
+
+    /// A member that is not alive may have restarted with an older version, and must read its verdict.
+    fn reads_short_claims(&self, recipient: MemberKey) -> bool {
+        let (slot, ours) = (self.members.get(recipient), self.members.local().profile.versions());
+        let theirs = slot.profile.versions();
+        slot.state == State::Alive
+            && ours.dialect().min(theirs.dialect()) >= Some(SHORT_CLAIMS)
+            && self.is_brief_with(theirs)
     }
 
     fn finish_claims(&mut self) {

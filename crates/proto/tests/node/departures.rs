@@ -5,7 +5,7 @@ use std::time::Duration;
 use mingle_proto::{
     Change, Command, Config, Counter, Done, Event, Local, Node, RequestError, RequestId, SeedKind,
 };
-use mingle_wire::{Incarnation, Message, State, Versions};
+use mingle_wire::{Incarnation, Message, State, Versions, memberlist};
 
 use crate::world::{World, address, name, results};
 
@@ -230,4 +230,25 @@ fn a_node_that_only_remembers_the_address_stops_dialling_it_unless_it_is_a_seed(
     world.command(0, forget("n3"));
     world.run(MOMENT);
     assert_eq!((world.nodes[1].missing().remembered, world.nodes[2].missing().seeds), (0, 1));
+}
+
+#[test]
+fn gossip_is_short_only_for_alive_members_that_understand_it() {
+    let mut world = cluster(&[0xad, 0xad, 0xa5, 5, 0xad]);
+    world.up[4] = false;
+    while world.state(0, 4) != Some(State::Dead) {
+        world.run(MOMENT);
+    }
+    world.packets.clear();
+    for meta in 0..20 {
+        world.command(0, Command::SetMeta { request: RequestId(meta.into()), meta: &[meta] });
+        world.run(SECOND);
+    }
+    let receives = |node, kind| {
+        let packets = world.packets.iter().filter(|it| (it.1, it.2) == (0, address(node)));
+        packets.flat_map(|it| memberlist::split(&it.3)).any(|part| part.unwrap()[0] == kind)
+    };
+    assert_eq!([1, 2, 3, 4].map(|node| receives(node, 0xd7)), [true, false, false, false]);
+    assert!([2, 3, 4].into_iter().all(|node| receives(node, 4)));
+    assert!((1..4).all(|viewer| world.nodes[viewer].member(&name(0)).unwrap().meta() == [19]));
 }

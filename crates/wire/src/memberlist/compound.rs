@@ -120,17 +120,28 @@ impl<'a> Iterator for Parts<'a> {
 ///
 /// Panics if there are more than [`MAX_PARTS`] parts, or a part exceeds [`MAX_PART`].
 pub fn write_packet<'p>(parts: impl Iterator<Item = &'p [u8]> + Clone, out: &mut Vec<u8>) {
+    write_parts(parts, out, |part, out| out.extend_from_slice(part));
+}
+
+/// Works like [`write_packet`], and lets `write` append each part.
+pub(super) fn write_parts<'p>(
+    parts: impl Iterator<Item = &'p [u8]> + Clone,
+    out: &mut Vec<u8>,
+    write: impl Fn(&[u8], &mut Vec<u8>),
+) {
     let count = parts.clone().count();
     if count < 2 {
-        return parts.for_each(|only| out.extend_from_slice(only));
+        return parts.for_each(|only| write(only, out));
     }
     out.extend_from_slice(&[kind::COMPOUND, u8::try_from(count).expect("at most 255 parts")]);
     let mut place = out.len();
     out.resize(place + PART_OVERHEAD * count, 0);
     for part in parts {
-        out[place..][..PART_OVERHEAD].copy_from_slice(&part_length(part));
+        let start = out.len();
+        write(part, out);
+        let length = part_length(&out[start..]);
+        out[place..][..PART_OVERHEAD].copy_from_slice(&length);
         place += PART_OVERHEAD;
-        out.extend_from_slice(part);
     }
 }
 

@@ -11,9 +11,9 @@ use crate::{
 #[must_use]
 pub fn claimed(part: &[u8]) -> Option<State> {
     match *part.first()? {
-        kind::ALIVE => Some(State::Alive),
+        kind::ALIVE | kind::SHORT_ALIVE => Some(State::Alive),
         kind::SUSPECT => Some(State::Suspect),
-        kind::DEAD => Some(State::Dead),
+        kind::DEAD | kind::SHORT_DEAD => Some(State::Dead),
         _ => None,
     }
 }
@@ -33,6 +33,8 @@ pub fn decode_message(part: &[u8]) -> Result<Message<'_>, DecodeError> {
         kind::NACK => nack(reader).map(Message::Nack),
         kind::SHORT_PING => short::ping(body).map(Message::Ping),
         kind::SHORT_ACK => short::ack(body).map(Message::Ack),
+        kind::SHORT_ALIVE => short::alive(body).map(Message::Alive),
+        kind::SHORT_DEAD => short::dead(body).map(Message::Dead),
         kind::COMPOUND | kind::COMPRESS => Err(DecodeError::Nested),
         _ => Err(DecodeError::UnsupportedType),
     }
@@ -519,7 +521,7 @@ fn name<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
 }
 
 #[inline]
-fn bounded_name(name: &str) -> Result<&str, DecodeError> {
+pub(super) fn bounded_name(name: &str) -> Result<&str, DecodeError> {
     if name.len() <= MAX_NAME { Ok(name) } else { Err(DecodeError::NameTooLong) }
 }
 
@@ -533,11 +535,11 @@ fn meta<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
 }
 
 #[inline]
-fn bounded_meta(meta: &[u8]) -> Result<&[u8], DecodeError> {
+pub(super) fn bounded_meta(meta: &[u8]) -> Result<&[u8], DecodeError> {
     if meta.len() <= MAX_META { Ok(meta) } else { Err(DecodeError::MetaTooLong) }
 }
 
-fn incarnation(number: u32) -> Result<Incarnation, DecodeError> {
+pub(super) fn incarnation(number: u32) -> Result<Incarnation, DecodeError> {
     Incarnation::new(number).ok_or(DecodeError::Incarnation)
 }
 

@@ -28,7 +28,7 @@ pub(crate) use push_pull::records;
 pub use push_pull::{PushPullWriter, Records, append_user_state};
 pub use recipient::{RECIPIENT_OVERHEAD, is_marked_for_another, mark_recipient};
 pub(crate) use scan::{Progress, Scan};
-pub use short::is_short;
+pub use short::{is_short, write_short_claims};
 
 /// Maximum number of records in a push/pull (memberlist's `maxPushStateNodes`).
 pub const MAX_NODES: u32 = 1_048_576;
@@ -58,5 +58,7 @@ pub(crate) mod kind {
     pub(crate) const SHORT_PING: u8 = 0xd4;
     pub(crate) const SHORT_ACK: u8 = 0xd5;
     pub(crate) const RECIPIENT: u8 = 0xd6;
+    pub(crate) const SHORT_ALIVE: u8 = 0xd7;
+    pub(crate) const SHORT_DEAD: u8 = 0xd8;
     pub(crate) const LABEL: u8 = 244;
 }

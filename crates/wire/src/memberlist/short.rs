@@ -1,11 +1,13 @@
-//! Pings and acks without the names of their fields, which are most of what an idle node sends.
+//! Messages without the names of their fields, which are about half of a ping, an ack or a claim.
 //!
-//! Only members with version 2 of the second dialect understand them. They decode to the same
-//! messages as the long forms, and can be parts of a compound like those.
+//! Short pings and acks need version 2 of the second dialect, and short claims version 5. They decode
+//! to the same messages as the long forms, and can be parts of a compound like those.
 
-use super::kind;
+use super::compound::write_parts;
+use super::decode::{bounded_meta, bounded_name, incarnation};
+use super::{decode_message, kind};
 use crate::reader::{Reader, write_name};
-use crate::{Ack, Address, DecodeError, Ip, Ping, SeqNo, Source};
+use crate::{Ack, Address, Alive, Dead, DecodeError, Ip, Message, Ping, SeqNo, Source, Versions};
 
 /// Returns whether a bare message is a ping or an ack in the short form.
 #[must_use]
@@ -38,6 +40,53 @@ impl Ack<'_> {
         out.extend_from_slice(&self.seq.0.to_be_bytes());
         out.extend_from_slice(self.payload);
     }
+}
+
+/// Works like [`write_packet`](super::write_packet), but writes alive and dead claims in the short form.
+///
+/// # Panics
+///
+/// Panics like that function.
+pub fn write_short_claims<'p>(parts: impl Iterator<Item = &'p [u8]> + Clone, out: &mut Vec<u8>) {
+    write_parts(parts, out, |part, out| match decode_message(part) {
+        Ok(Message::Alive(Alive { incarnation, node, address, meta, versions })) => {
+            out.push(kind::SHORT_ALIVE);
+            out.extend_from_slice(&incarnation.get().to_be_bytes());
+            write_name(node, out);
+            out.extend_from_slice(&versions.0);
+            out.extend_from_slice(&address.port.to_be_bytes());
+            out.push(match address.ip {
+                Ip::V4(_) => 4,
+                Ip::V6(_) => 16,
+            });
+            out.extend_from_slice(address.ip.as_bytes());
+            out.extend_from_slice(meta);
+        }
+        Ok(Message::Dead(Dead { incarnation, node, from })) => {
+            out.push(kind::SHORT_DEAD);
+            out.extend_from_slice(&incarnation.get().to_be_bytes());
+            write_name(node, out);
+            out.extend_from_slice(from.as_bytes());
+        }
+        _ => out.extend_from_slice(part),
+    });
+}
+
+pub(super) fn alive(body: &[u8]) -> Result<Alive<'_>, DecodeError> {
+    let mut reader = Reader(body);
+    let (incarnation, node) = (incarnation(reader.u32()?)?, reader.name()?);
+    let (versions, port) = (Versions(reader.array()?), u16::from_be_bytes(reader.array()?));
+    let length = reader.u8()?;
+    let ip = Ip::from_bytes(reader.bytes(length.into())?).ok_or(DecodeError::AddressLength)?;
+    let (address, meta) = (Address { ip, port }, bounded_meta(reader.0)?);
+    Ok(Alive { incarnation, node, address, meta, versions })
+}
+
+pub(super) fn dead(body: &[u8]) -> Result<Dead<'_>, DecodeError> {
+    let mut reader = Reader(body);
+    let (incarnation, node) = (incarnation(reader.u32()?)?, reader.name()?);
+    let from = bounded_name(str::from_utf8(reader.0).map_err(|_| DecodeError::NotUtf8)?)?;
+    Ok(Dead { incarnation, node, from })
 }
 
 pub(super) fn ping(body: &[u8]) -> Result<Ping<'_>, DecodeError> {

@@ -1,9 +1,15 @@
-//! Steps of an exchange of differences, and short pings and acks.
+//! Steps of an exchange of differences, and the short forms of messages.
 
 use mingle_wire::differences::{BUCKETS, Differences, MAX_RANGES, Ranges, Step};
-use mingle_wire::memberlist::{PushPullWriter, append_user_state, decode_message, decode_stream};
+use mingle_wire::memberlist::{
+    PushPullWriter, append_user_state, claimed, decode_message, decode_stream, messages,
+    write_short_claims,
+};
 use mingle_wire::msgpack::Writer;
-use mingle_wire::{Ack, Address, DecodeError, Ip, Message, Ping, SeqNo, Source, StreamMessage};
+use mingle_wire::{
+    Ack, Address, Alive, Dead, DecodeError, Incarnation, Ip, MAX_META, MAX_NAME, Message, Ping,
+    SeqNo, Source, State, StreamMessage, Suspect, Versions,
+};
 
 /// Decodes this value of the field in the head of a push/pull.
 fn decode(field: &[u8]) -> Result<Differences, DecodeError> {
@@ -92,4 +98,43 @@ fn short_pings_and_acks_decode_to_the_usual_messages() {
     ack.encode_short(&mut body);
     assert_eq!(body, b"\xd5\0\0\x01\x02payload");
     assert_eq!(decode_message(&body), Ok(Message::Ack(ack)));
+}
+
+fn shortened(claims: &[Message<'_>]) -> Vec<u8> {
+    let (mut parts, mut body) = (vec![Vec::new(); claims.len()], Vec::new());
+    claims.iter().zip(&mut parts).for_each(|(claim, part)| claim.encode(part));
+    write_short_claims(parts.iter().map(Vec::as_slice), &mut body);
+    body
+}
+
+#[test]
+fn short_claims_decode_to_the_usual_messages_and_have_their_limits() {
+    let (incarnation, node) = (Incarnation::new(258).unwrap(), "a");
+    let alive = |ip, meta| {
+        let (address, versions) = (Address { ip, port: 7946 }, Versions([1, 0xad, 2, 2, 5, 5]));
+        Message::Alive(Alive { incarnation, node, address, meta, versions })
+    };
+    let claims = [
+        alive(Ip::V4([10, 0, 0, 1]), b"m"),
+        Message::Dead(Dead { incarnation, node, from: "b" }),
+        alive(Ip::V6([7; 16]), &[1; MAX_META]),
+        Message::Dead(Dead { incarnation, node, from: "" }),
+        Message::Suspect(Suspect { incarnation, node, from: "b" }),
+    ];
+    assert_eq!(Vec::from_iter(messages(&shortened(&claims))), claims.map(Ok));
+
+    let (alive, dead) = (shortened(&claims[..1]), shortened(&claims[1..2]));
+    assert_eq!(alive, b"\xd7\0\0\x01\x02\x01a\x01\xad\x02\x02\x05\x05\x1f\x0a\x04\x0a\0\0\x01m");
+    assert_eq!(dead, b"\xd8\0\0\x01\x02\x01ab");
+    assert_eq!((claimed(&alive), claimed(&dead)), (Some(State::Alive), Some(State::Dead)));
+    for (body, error) in [
+        (alive[..18].to_vec(), DecodeError::Truncated),
+        ([&alive[..15], b"\x05", &alive[16..]].concat(), DecodeError::AddressLength),
+        ([&alive[..], &[1; MAX_META]].concat(), DecodeError::MetaTooLong),
+        ([&dead[..], &[b'b'; MAX_NAME]].concat(), DecodeError::NameTooLong),
+        ([&dead[..], b"\xff"].concat(), DecodeError::NotUtf8),
+        (b"\xd8\0\0\0\0\x01ab".to_vec(), DecodeError::Incarnation),
+    ] {
+        assert_eq!(decode_message(&body), Err(error));
+    }
 }
