@@ -242,6 +242,20 @@ pub enum Command<'a> {
         /// The incarnation at which it was removed.
         incarnation: Incarnation,
     },
+    /// Like [`Command::AnnounceLeaving`], but without its broadcast. The caller sends the node's new
+    /// claim to each member instead.
+    MarkLeaving {
+        /// The command's number.
+        request: RequestId,
+    },
+    /// Apply the claim of a member that sends it to all others. As after a broadcast, the announcement
+    /// of a leave then needs no gossip.
+    ApplyNotice {
+        /// The sender of the packet.
+        from: SocketAddr,
+        /// An alive or dead claim, as a bare message.
+        claim: &'a [u8],
+    },
 }
 
 /// The recipient of a user message.

@@ -30,6 +30,7 @@ pub(crate) enum Command {
         reply: Reply<()>,
     },
     AnnounceLeaving(Reply<()>),
+    MarkLeaving(Reply<()>),
     Forget {
         name: String,
         reply: Reply<BroadcastReceipt>,
@@ -107,6 +108,9 @@ impl Driver {
             }
             Command::AnnounceLeaving(reply) => {
                 self.submit(Waiting::Done(reply), |request| Order::AnnounceLeaving { request });
+            }
+            Command::MarkLeaving(reply) => {
+                self.submit(Waiting::Done(reply), |request| Order::MarkLeaving { request });
             }
             Command::Forget { name, reply } => self.forget(&name, reply),
             Command::SetMeta { meta, reply } => {

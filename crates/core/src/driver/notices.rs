@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use mingle_proto::Input;
+use mingle_proto::{Command, Input};
 use mingle_wire::State;
 use mingle_wire::messaging::Note;
 use serde::{Deserialize, Serialize};
@@ -82,8 +82,7 @@ impl Driver {
         // A stranger gets no work from this node, and its claim could merge two clusters.
         let is_known = self.node.member(leaver).is_some();
         if is_known && !claim.is_empty() {
-            let now = self.clock.now();
-            self.handle(now, Input::Packet { from, received: now, body: claim });
+            self.handle(self.clock.now(), Input::Command(Command::ApplyNotice { from, claim }));
             let member = self.shared.published.timeline.member(leaver);
             let is_goodbye = mingle_wire::memberlist::claimed(claim) != Some(State::Alive);
             if member.is_some_and(|it| it.state.is_live() && (is_goodbye || !it.is_leaving())) {

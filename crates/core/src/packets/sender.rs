@@ -26,6 +26,11 @@ impl PacketSender {
         Self { transport: Arc::downgrade(transport), packet_size }
     }
 
+    /// Returns `true` if each destination costs a connection.
+    pub(crate) fn has_connections(&self) -> bool {
+        self.transport.upgrade().is_some_and(|transport| transport.has_connections())
+    }
+
     /// Updates the number of packets that the system dropped. It may read files, so another thread
     /// does.
     pub(crate) async fn count_dropped(&self, tallies: &Tallies) {

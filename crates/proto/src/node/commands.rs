@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use mingle_wire::native::UrgentClaim;
 use mingle_wire::{Capabilities, Checksum, MAX_META, StreamMessage};
 
 use super::exchanges::{MAX_EXCHANGES, Purpose};
@@ -30,7 +31,11 @@ impl Node {
             Command::SendStream { request, to, payload } => self.send_stream(request, to, payload),
             Command::ForceLeave { request, name } => self.force_leave(request, name),
             Command::Broadcast { request, payload } => self.broadcast(request, payload),
-            Command::AnnounceLeaving { request } => self.announce_leaving(request),
+            Command::AnnounceLeaving { request } => self.announce_leaving(request, true),
+            Command::MarkLeaving { request } => self.announce_leaving(request, false),
+            Command::ApplyNotice { from, claim } => {
+                self.on_urgent_claim(from, UrgentClaim { port_closed: false, claim });
+            }
             Command::Forget { request, name } => self.forget(request, name),
             Command::AllowRest(is_allowed) => self.allow_rest(is_allowed),
             Command::KeepNeighbours => self.keep_neighbours(),

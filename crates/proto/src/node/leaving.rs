@@ -48,7 +48,7 @@ pub(super) struct PendingGoodbye {
 
 impl Node {
     /// Sets the bit in our version bytes that asks others to send no new work.
-    pub(super) fn announce_leaving(&mut self, request: RequestId) {
+    pub(super) fn announce_leaving(&mut self, request: RequestId, broadcasts: bool) {
         if self.leaving != Leaving::No {
             return self.complete(request, Err(RequestError::Leaving));
         }
@@ -63,7 +63,9 @@ impl Node {
             self.raise_incarnation(incarnation);
             self.emit_change(Change::Updated, MemberKey::LOCAL, evidence);
             // The goodbye may follow soon, and gossip would not get far ahead of it.
-            self.spread_at_once(Message::Alive(alive), false);
+            if broadcasts {
+                self.spread_at_once(Message::Alive(alive), false);
+            }
         }
         self.complete(request, Ok(Done::MetaSet));
     }

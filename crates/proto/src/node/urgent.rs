@@ -57,8 +57,8 @@ impl Node {
         }
     }
 
-    /// Returns the member that announces its leave in this broadcast, if that needs no gossip. A shutdown
-    /// also sends each member a notice, and an exchange of views repairs any other miss.
+    /// Returns the member that announces its leave in this claim, if that needs no gossip. Each member
+    /// gets the claim in a broadcast or a notice, and an exchange of views repairs a miss.
     fn announced_leaver(&self, alive: &Alive<'_>) -> Option<MemberKey> {
         if !alive.versions.is_leaving() || self.config.rules.gossip != Gossip::Adaptive {
             return None;
@@ -66,7 +66,7 @@ impl Node {
         let key = self.members.find(alive.node).filter(|&key| key != MemberKey::LOCAL)?;
         let held = self.members.get(key);
         let has_no_other_news = if held.profile.versions().is_leaving() {
-            // The notice was faster. A higher incarnation would be a refutation or new tags.
+            // Another copy was faster. A higher incarnation would be a refutation or new tags.
             held.incarnation == alive.incarnation
         } else {
             !self.broadcasts.contains(key)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mingle_proto::{
     Change, Command, Config, Counter, Done, Event, Local, Node, RequestError, RequestId, SeedKind,
 };
-use mingle_wire::{Incarnation, Message, State, Versions, memberlist};
+use mingle_wire::{Alive, Incarnation, Message, State, Versions, memberlist};
 
 use crate::world::{World, address, name, results};
 
@@ -91,6 +91,26 @@ fn an_announcement_is_gossiped_on_only_if_a_member_cannot_compare_views() {
         world.command(1, ANNOUNCE);
         world.run(5 * SECOND);
         assert!((0..5).all(|viewer| sees_leaving(&world, viewer, 1)));
+        assert_eq!(sent(&world) > before, is_gossiped);
+    }
+}
+
+#[test]
+fn an_announcement_in_notices_is_gossiped_on_only_by_members_without_one() {
+    for (informed, is_gossiped) in [(1..5, false), (2..5, true)] {
+        let mut world = cluster(&[0xad; 5]);
+        let sent = |world: &World| world.nodes[1].counters().get(Counter::ClaimsSent);
+        let before = sent(&world);
+        world.command(0, Command::MarkLeaving { request: RequestId(8) });
+        let (local, mut claim) = (world.nodes[0].local(), Vec::new());
+        let (incarnation, node, versions) = (local.incarnation, local.name(), local.versions());
+        let alive = Alive { incarnation, node, address: local.address(), meta: b"", versions };
+        Message::Alive(alive).encode(&mut claim);
+        for node in informed {
+            world.command(node, Command::ApplyNotice { from: address(0), claim: &claim });
+        }
+        world.run(5 * SECOND);
+        assert!((0..5).all(|viewer| sees_leaving(&world, viewer, 0)));
         assert_eq!(sent(&world) > before, is_gossiped);
     }
 }

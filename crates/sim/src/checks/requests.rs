@@ -56,6 +56,7 @@ impl Requests {
             | Command::SendStream { .. }
             | Command::ForceLeave { .. }
             | Command::AnnounceLeaving { .. }
+            | Command::MarkLeaving { .. }
             | Command::Forget { .. }
             | Command::Broadcast { .. } => {
                 let is_broadcast =
@@ -72,6 +73,7 @@ impl Requests {
             | Command::Expire { .. }
             | Command::RecallDeparture { .. }
             | Command::DropTombstone { .. }
+            | Command::ApplyNotice { .. }
             | Command::SpreadMeta => {}
         }
     }

@@ -306,6 +306,10 @@ impl Description {
             Command::AnnounceLeaving { request } => {
                 self.say(format!("{}: announce leaving", request.0))
             }
+            Command::MarkLeaving { request } => {
+                self.say(format!("{}: announce leaving, without a broadcast", request.0))
+            }
+            Command::ApplyNotice { from, .. } => self.say(format!("departure notice from {from}")),
             Command::Forget { request, name } => {
                 self.say(format!("{}: forget", request.0)).name(name)
             }

@@ -89,7 +89,32 @@ fn a_large_cluster_confirms_through_a_bounded_number_of_peers() {
     });
 }
 
-/// Records the destinations, for each of which a transport without UDP would open a connection.
+#[test]
+fn a_large_cluster_with_udp_confirms_across_broken_links_without_a_broadcast() {
+    for_seeds(0..2, |world| async move {
+        let hosts = world.hosts(80, |host| async move {
+            let builder = host.adapt(Cluster::builder(host.name())).seeds(["host-0"]);
+            anyhow::Ok(builder.start_on(host.transport(7946)?)?)
+        });
+        let (leaver, others) = hosts.split_last().unwrap();
+        world.sleep(20 * SECOND).await;
+        for host in others.iter().step_by(8) {
+            world.cut(leaver, host).await;
+        }
+        let nodes = Vec::from_iter(others.iter().map(|it| Cluster::clone(&it.output())));
+        let report = leaver.run(async move |it: &Cluster| {
+            let drains = |node: &Cluster| node.member(it.name()).unwrap().is_leaving();
+            it.shutdown(LIMIT).finish(async { assert!(nodes.iter().all(drains)) }).await
+        });
+        assert_eq!(report.await.unfinished, []);
+        for host in others {
+            let stats = host.run(async |it| it.stats().await).await;
+            assert_eq!(stats.get("broadcasts_received"), Some(0));
+        }
+    });
+}
+
+/// Stands for a transport without UDP, and records the destinations, each of which costs a connection.
 struct Recording(AnyTransport, Arc<Mutex<BTreeSet<SocketAddr>>>);
 
 impl Transport for Recording {
@@ -97,6 +122,10 @@ impl Transport for Recording {
 
     fn local_addr(&self) -> SocketAddr {
         self.0.local_addr()
+    }
+
+    fn has_connections(&self) -> bool {
+        true
     }
 
     fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {

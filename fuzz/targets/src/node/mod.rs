@@ -197,6 +197,7 @@ impl Run {
         };
         let address = inputs::source(detail);
         let command = match choice & 0x0f {
+            0 if choice & 0x40 != 0 => Command::MarkLeaving { request },
             1 if choice & 0x40 != 0 => Command::AnnounceLeaving { request },
             2 if choice & 0x40 != 0 => {
                 Command::Forget { request, name: inputs::NAMES[usize::from(detail)] }

@@ -1,7 +1,7 @@
 //! Sends notices of this node's departure to members until they confirm.
 //!
-//! Some transports open a connection for each destination of a packet. So only a few members are
-//! contacted directly, and those that have confirmed relay the notices for all others.
+//! Some transports open a connection for each destination of a packet. With those, only a few members
+//! are contacted directly, and those that have confirmed relay the notices for all others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::host::runtime::timeout_at;
 
 /// The first dialect that has notices.
 pub(super) const DIALECT: u8 = 4;
-/// The most live members that are contacted directly.
+/// The most live members that can become relays. With connections, no others are contacted directly.
 const MAX_DIRECT: usize = 32;
 /// The most notices in flight: at first, and for each relay.
 const FIRST_WINDOW: usize = 16;
@@ -140,7 +140,9 @@ impl<'a> Canvass<'a> {
             self.cluster.node.shared.traffic.routes.doubt(&member);
         }
         // Every second try takes a relay, in case only the direct link is broken.
-        if self.direct.contains(member.name()) && (*tries % 2 == 1 || self.relays.is_empty()) {
+        let is_direct = self.direct.contains(member.name())
+            || !self.cluster.node.shared.traffic.packets.has_connections();
+        if is_direct && (*tries % 2 == 1 || self.relays.is_empty()) {
             return Some(member);
         }
         let relay = self.relays.pop_front()?;

@@ -17,6 +17,8 @@ use super::report::Unfinished;
 use super::schedule::{Schedule, wait_until};
 use super::{goodbye, handover};
 use crate::cluster::Cluster;
+use crate::driver::Command;
+use crate::history::member::Member;
 use crate::host::runtime::{JoinSet, sleep, sleep_until, timeout, timeout_at};
 use crate::messaging::SETTLED;
 
@@ -144,7 +146,7 @@ async fn finish_joining(cluster: &Cluster, end: Instant) {
 }
 
 async fn drain(cluster: &Cluster, end: Instant, expects_requests: bool) -> Option<Unfinished> {
-    let is_announced = cluster.announce_leaving().await.is_ok();
+    let is_announced = announce(cluster).await;
     let others = cluster.node.shared.published.live_others();
     let members = if is_announced {
         let mut canvass = Canvass::new(cluster, &others, Goal::All);
@@ -161,6 +163,19 @@ async fn drain(cluster: &Cluster, end: Instant, expects_requests: bool) -> Optio
         sleep_until(end.min(Instant::now() + pause + canvass::round_trip(&others))).await;
     }
     (!members.is_empty()).then_some(Unfinished::Draining { members })
+}
+
+/// Announces the leave. If each member is about to get a notice directly, a broadcast adds nothing.
+async fn announce(cluster: &Cluster) -> bool {
+    let shared = &cluster.node.shared;
+    let confirms = |member: &Arc<Member>| canvass::can_confirm(cluster, member);
+    if !confirms(&cluster.local())
+        || !shared.published.live_others().iter().all(confirms)
+        || shared.traffic.packets.has_connections()
+    {
+        return cluster.announce_leaving().await.is_ok();
+    }
+    cluster.node.order(Command::MarkLeaving).await.is_some_and(|result| result.is_ok())
 }
 
 /// Lets the caller's future run until it completes, or until this one is dropped.
