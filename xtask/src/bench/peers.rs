@@ -64,6 +64,8 @@ pub(super) struct Options {
 enum System {
     /// mingle
     Mingle,
+    /// mingle-core without any feature
+    MingleLean,
     /// foca, in Rust
     Foca,
     /// memberlist, in Rust
@@ -214,10 +216,11 @@ fn recipes(options: &Options) -> Vec<Recipe> {
     let is_wanted =
         |system: System| options.systems.is_empty() || options.systems.contains(&system);
     let mut recipes = Vec::new();
-    let in_rust = System::value_variants().iter().copied().filter(|&it| it != System::MemberlistGo);
+    let in_rust = System::value_variants().iter().copied();
+    let in_rust = in_rust.filter(|it| !matches!(it, System::MemberlistGo | System::MingleLean));
     let wanted: Vec<_> = in_rust.filter(|&system| is_wanted(system)).collect();
     if !wanted.is_empty() {
-        match build_rust() {
+        match build_rust("crowd", &[]) {
             Ok(program) => {
                 for system in wanted {
                     let name = system.name();
@@ -241,6 +244,16 @@ fn recipes(options: &Options) -> Vec<Recipe> {
             Err(error) => eprintln!("skipping the systems in Rust: {error:#}"),
         }
     }
+    if is_wanted(System::MingleLean) {
+        match build_rust("lean-crowd", &["--no-default-features"]) {
+            Ok(program) => recipes.push(Recipe {
+                system: System::MingleLean.name(),
+                program,
+                arguments: vec!["--system=mingle".to_owned()],
+            }),
+            Err(error) => eprintln!("skipping the lean library: {error:#}"),
+        }
+    }
     if is_wanted(System::MemberlistGo) {
         match build_go() {
             Ok(found) => recipes.extend(found),
@@ -250,13 +263,16 @@ fn recipes(options: &Options) -> Vec<Recipe> {
     recipes
 }
 
-/// Compiles `bench/peers/rust` and returns the path of the program.
-fn build_rust() -> Result<PathBuf> {
+/// Compiles `bench/peers/rust` with these options, and returns the path of a copy with this name.
+fn build_rust(name: &str, options: &[&str]) -> Result<PathBuf> {
     let manifest = root().join("bench/peers/rust/Cargo.toml");
     let target = target_folder().join("crowds");
     let mut command = cargo(["build", "--release", "--locked", "--manifest-path"]);
-    shell(command.arg(&manifest).arg("--target-dir").arg(&target))?;
-    Ok(target.join("release/crowd"))
+    shell(command.arg(&manifest).arg("--target-dir").arg(&target).args(options))?;
+    let program = target.join(name);
+    fs::copy(target.join("release/crowd"), &program)
+        .with_context(|| format!("writing {}", program.display()))?;
+    Ok(program)
 }
 
 /// Compiles `bench/peers/go` in each available version. Versions that do not compile are skipped

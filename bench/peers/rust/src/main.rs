@@ -20,6 +20,7 @@ use systems::kinship::Kinship;
 use systems::memberlist::Memberlist;
 use systems::mingle::Mingle;
 use systems::raw::Raw;
+#[cfg(feature = "full")]
 use systems::transport::{self, Transport};
 use tokio::runtime::{Builder, Runtime};
 
@@ -33,6 +34,7 @@ struct Arguments {
     #[arg(long, default_value_t = 77)]
     network: u8,
     /// Transport of mingle's nodes.
+    #[cfg(feature = "full")]
     #[arg(long, value_enum, default_value_t)]
     transport: Transport,
 }
@@ -49,8 +51,10 @@ enum Name {
 }
 
 fn main() -> anyhow::Result<()> {
-    let Arguments { system, network, transport } = Arguments::parse();
-    transport::CHOSEN.get_or_init(|| transport);
+    let arguments = Arguments::parse();
+    #[cfg(feature = "full")]
+    transport::CHOSEN.get_or_init(|| arguments.transport);
+    let Arguments { system, network, .. } = arguments;
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     match system {
         Name::Mingle => serve::<Mingle>(&runtime, network),

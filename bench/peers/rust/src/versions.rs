@@ -13,7 +13,7 @@ pub(crate) fn of(package: &str) -> &'static str {
 mod tests {
     #[test]
     fn every_system_has_a_version() {
-        for package in ["mingle", "foca", "memberlist", "chitchat", "kinship", "tokio"] {
+        for package in ["mingle-core", "foca", "memberlist", "chitchat", "kinship", "tokio"] {
             assert!(super::of(package).split('.').count() == 3, "{package}");
         }
         assert_eq!(super::of("chitchat"), "0.13.0");

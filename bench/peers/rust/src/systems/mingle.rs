@@ -9,7 +9,9 @@ use mingle::{
 };
 use serde_json::{Value, json};
 
-use super::{About, Constants, Mode, System, equal, transport};
+#[cfg(feature = "full")]
+use super::transport;
+use super::{About, Constants, Mode, System, equal};
 use crate::board::{Board, Key};
 use crate::place::{self, Place};
 use crate::versions;
@@ -25,7 +27,7 @@ impl System for Mingle {
     fn about() -> About {
         About {
             system: "mingle",
-            version: versions::of("mingle"),
+            version: versions::of("mingle-core"),
             settings: json!({
                 "lan": spelled(&config(Constants::Lan)),
                 "equal": spelled(&config(Constants::Equal)),
@@ -51,7 +53,10 @@ impl System for Mingle {
                 builder.config(config(constants)).packet_size(equal::PACKET_SIZE.into())
             }
         };
-        let cluster = transport::start(builder, place).await?;
+        let cluster = cfg_select! {
+            feature = "full" => transport::start(builder, place).await?,
+            _ => builder.start().await?,
+        };
         if place == place.second() {
             tokio::spawn(take_messages(cluster.messages(), place.index, Arc::clone(&board)));
         }
@@ -61,7 +66,11 @@ impl System for Mingle {
     }
 
     async fn join(&self) -> Result<()> {
-        let report = self.cluster.join([transport::address(self.place.first())]).await;
+        let seed = cfg_select! {
+            feature = "full" => transport::address(self.place.first()),
+            _ => self.place.first().address().to_string(),
+        };
+        let report = self.cluster.join([seed]).await;
         if !report.succeeded() {
             bail!("{report}");
         }

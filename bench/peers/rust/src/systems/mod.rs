@@ -6,6 +6,7 @@ pub(crate) mod kinship;
 pub(crate) mod memberlist;
 pub(crate) mod mingle;
 pub(crate) mod raw;
+#[cfg(feature = "full")]
 pub(crate) mod transport;
 
 use std::fmt::Debug;
