@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStr, Resettable};
 use clap::error::ErrorKind;
-use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgMatches, Args as _, CommandFactory, FromArgMatches};
 
 use self::file::Values;
 use self::import::Imported;
@@ -340,8 +340,7 @@ fn init(file: Option<&Path>) -> Result<(), Failure> {
 
 /// Returns the flags of an agent that are also settings in files.
 fn settings() -> Vec<Arg> {
-    let mut program = Cli::command();
-    let agent = program.find_subcommand_mut("agent").expect("there is a command `agent`");
+    let agent = AgentArgs::augment_args(clap::Command::new("agent"));
     let is_setting = |arg: &&Arg| {
         let id = arg.get_id().as_str();
         arg.get_long().is_some() && !["config", "from_serf_config", "json", "help"].contains(&id)
