@@ -131,7 +131,8 @@ impl Node {
         }
         let with_view = sender
             .is_some_and(|key| self.shares_views_with(self.members.get(key).profile.versions()));
-        self.intents.push_back(Intent::Ack { to, seq: ping.seq, with_view, form });
+        let claims = sender.map_or(Form::Long, |key| self.form_of_claims(key));
+        self.intents.push_back(Intent::Ack { to, seq: ping.seq, with_view, form, claims });
     }
 
     /// Returns whether a ping names another node. A node that takes over an address must not answer

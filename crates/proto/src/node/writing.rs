@@ -27,11 +27,21 @@ const SMALL_PACKET: usize = 508;
 /// The first version of the second dialect that has short claims.
 const SHORT_CLAIMS: u8 = 5;
 
-/// The encoding of a ping or an ack.
+/// The encoding of a ping, an ack or a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     Long,
     Short,
+}
+
+impl Form {
+    /// Writes a packet whose claims have this form.
+    fn write_packet<'p>(self, parts: impl Iterator<Item = &'p [u8]> + Clone, out: &mut Vec<u8>) {
+        match self {
+            Self::Long => memberlist::write_packet(parts, out),
+            Self::Short => memberlist::write_short_claims(parts, out),
+        }
+    }
 }
 
 /// An output that is not written yet. Writing it late lets it include the newest claims.
@@ -65,6 +75,8 @@ pub(super) enum Intent {
         with_view: bool,
         /// The form of the ping, which its sender is sure to understand.
         form: Form,
+        /// The form of the claims that fill the packet.
+        claims: Form,
     },
     RelayAck {
         to: SocketAddr,
@@ -187,7 +199,7 @@ impl Node {
         match intent {
             Intent::Ping { target, seq } => Some(self.write_ping(target, seq, None, room, buffer)),
             Intent::RelayPing { to, seq, node } => {
-                Some(self.write_with_claims(to, room, buffer, |local, out| {
+                Some(self.write_with_claims(to, Form::Long, room, buffer, |local, out| {
                     let ping = Ping { seq, node: &node, source: local.source() };
                     Message::Ping(ping).encode(out);
                 }))
@@ -200,17 +212,19 @@ impl Node {
             Intent::IndirectPing { helper, target, seq, nack } => {
                 Some(self.write_indirect_ping(helper, target, seq, nack, room, buffer))
             }
-            Intent::Ack { to, seq, with_view, form } => {
-                Some(self.write_ack(to, seq, with_view, form, room, buffer))
+            Intent::Ack { to, seq, with_view, form, claims } => {
+                Some(self.write_ack(to, seq, with_view, (form, claims), room, buffer))
             }
             Intent::RelayAck { to, seq } => {
-                Some(self.write_with_claims(to, room, buffer, |_, out| {
+                Some(self.write_with_claims(to, Form::Long, room, buffer, |_, out| {
                     Message::Ack(Ack { seq, payload: &[] }).encode(out);
                 }))
             }
-            Intent::Nack { to, seq } => Some(self.write_with_claims(to, room, buffer, |_, out| {
-                Message::Nack(Nack { seq }).encode(out);
-            })),
+            Intent::Nack { to, seq } => {
+                Some(self.write_with_claims(to, Form::Long, room, buffer, |_, out| {
+                    Message::Nack(Nack { seq }).encode(out);
+                }))
+            }
             Intent::Inquiry { to, seq, accused_at } => {
                 Some(self.write_ping(to, seq, accused_at, room, buffer))
             }
@@ -377,7 +391,8 @@ impl Node {
             }
             claims = fewer;
         }
-        let output = self.write_piggybacked(to, &message, room, buffer);
+        let output =
+            self.write_piggybacked(to, &message, self.form_of_claims(target), room, buffer);
         self.scratch.message = message;
         output
     }
@@ -401,7 +416,7 @@ impl Node {
         to: SocketAddr,
         seq: SeqNo,
         with_view: bool,
-        form: Form,
+        (form, claims): (Form, Form),
         room: Room,
         buffer: &mut Vec<u8>,
     ) -> Output {
@@ -411,7 +426,7 @@ impl Node {
             self.view_note().append(&mut payload);
         }
         let ack = Ack { seq, payload: &payload };
-        let output = self.write_with_claims(to, room, buffer, |_, out| match form {
+        let output = self.write_with_claims(to, claims, room, buffer, |_, out| match form {
             Form::Long => Message::Ack(ack).encode(out),
             Form::Short => ack.encode_short(out),
         });
@@ -430,7 +445,7 @@ impl Node {
     ) -> Output {
         let to = self.members.get(helper).profile.address().socket_addr();
         let room = self.room_before_mark(helper, room);
-        let output = self.write_with_claims(to, room, buffer, |node, out| {
+        let output = self.write_with_claims(to, Form::Long, room, buffer, |node, out| {
             let profile = &node.members.get(target).profile;
             let (target, name, source) = (profile.address(), profile.name(), node.source());
             let ping = IndirectPing { seq, target, node: name, nack, source };
@@ -458,6 +473,7 @@ impl Node {
     fn write_with_claims(
         &mut self,
         to: SocketAddr,
+        claims: Form,
         room: Room,
         buffer: &mut Vec<u8>,
         encode: impl FnOnce(&Self, &mut Vec<u8>),
@@ -465,7 +481,7 @@ impl Node {
         let mut message = std::mem::take(&mut self.scratch.message);
         message.clear();
         encode(self, &mut message);
-        let output = self.write_piggybacked(to, &message, room, buffer);
+        let output = self.write_piggybacked(to, &message, claims, room, buffer);
         self.scratch.message = message;
         output
     }
@@ -475,6 +491,7 @@ impl Node {
         &mut self,
         to: SocketAddr,
         message: &[u8],
+        claims: Form,
         room: Room,
         buffer: &mut Vec<u8>,
     ) -> Output {
@@ -485,7 +502,7 @@ impl Node {
             self.broadcasts.take(left, PART_OVERHEAD, MAX_PARTS - 1);
         }
         let parts = std::iter::once(message).chain(self.broadcasts.taken());
-        memberlist::write_packet(parts, buffer);
+        claims.write_packet(parts, buffer);
         self.finish_claims();
         let left = room.to(to).saturating_sub(buffer.len().max(used));
         self.packet(to, Checksum::Omit, left)
@@ -513,11 +530,7 @@ impl Node {
         buffer.clear();
         let mut parts = self.broadcasts.taken().peekable();
         parts.peek()?;
-        if self.reads_short_claims(recipient) {
-            memberlist::write_short_claims(parts, buffer);
-        } else {
-            memberlist::write_packet(parts, buffer);
-        }
+        self.form_of_claims(recipient).write_packet(parts, buffer);
         self.finish_claims();
         let used = buffer.len() + COMPOUND_OVERHEAD + PART_OVERHEAD;
         self.mark_for(recipient, buffer);
@@ -525,12 +538,13 @@ impl Node {
     }
 
     /// A member that is not alive may have restarted with an older version, and must read its verdict.
-    fn reads_short_claims(&self, recipient: MemberKey) -> bool {
+    pub(super) fn form_of_claims(&self, recipient: MemberKey) -> Form {
         let (slot, ours) = (self.members.get(recipient), self.members.local().profile.versions());
         let theirs = slot.profile.versions();
-        slot.state == State::Alive
+        let is_understood = slot.state == State::Alive
             && ours.dialect().min(theirs.dialect()) >= Some(SHORT_CLAIMS)
-            && self.is_brief_with(theirs)
+            && self.is_brief_with(theirs);
+        if is_understood { Form::Short } else { Form::Long }
     }
 
     fn finish_claims(&mut self) {

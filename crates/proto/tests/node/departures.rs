@@ -253,7 +253,7 @@ fn a_node_that_only_remembers_the_address_stops_dialling_it_unless_it_is_a_seed(
 }
 
 #[test]
-fn gossip_is_short_only_for_alive_members_that_understand_it() {
+fn claims_are_short_only_for_alive_members_that_understand_it() {
     let mut world = cluster(&[0xad, 0xad, 0xa5, 5, 0xad]);
     world.up[4] = false;
     while world.state(0, 4) != Some(State::Dead) {

@@ -127,7 +127,7 @@ pub fn write_packet<'p>(parts: impl Iterator<Item = &'p [u8]> + Clone, out: &mut
 pub(super) fn write_parts<'p>(
     parts: impl Iterator<Item = &'p [u8]> + Clone,
     out: &mut Vec<u8>,
-    write: impl Fn(&[u8], &mut Vec<u8>),
+    write: impl Fn(&'p [u8], &mut Vec<u8>),
 ) {
     let count = parts.clone().count();
     if count < 2 {

@@ -5,7 +5,7 @@
 
 use super::compound::write_parts;
 use super::decode::{bounded_meta, bounded_name, incarnation};
-use super::{decode_message, kind};
+use super::{claimed, decode_message, kind};
 use crate::reader::{Reader, write_name};
 use crate::{Ack, Address, Alive, Dead, DecodeError, Ip, Message, Ping, SeqNo, Source, Versions};
 
@@ -48,8 +48,9 @@ impl Ack<'_> {
 ///
 /// Panics like that function.
 pub fn write_short_claims<'p>(parts: impl Iterator<Item = &'p [u8]> + Clone, out: &mut Vec<u8>) {
-    write_parts(parts, out, |part, out| match decode_message(part) {
-        Ok(Message::Alive(Alive { incarnation, node, address, meta, versions })) => {
+    let claim = |part| claimed(part).and_then(|_| decode_message(part).ok());
+    write_parts(parts, out, |part, out| match claim(part) {
+        Some(Message::Alive(Alive { incarnation, node, address, meta, versions })) => {
             out.push(kind::SHORT_ALIVE);
             out.extend_from_slice(&incarnation.get().to_be_bytes());
             write_name(node, out);
@@ -62,7 +63,7 @@ pub fn write_short_claims<'p>(parts: impl Iterator<Item = &'p [u8]> + Clone, out
             out.extend_from_slice(address.ip.as_bytes());
             out.extend_from_slice(meta);
         }
-        Ok(Message::Dead(Dead { incarnation, node, from })) => {
+        Some(Message::Dead(Dead { incarnation, node, from })) => {
             out.push(kind::SHORT_DEAD);
             out.extend_from_slice(&incarnation.get().to_be_bytes());
             write_name(node, out);
