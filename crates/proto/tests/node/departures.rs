@@ -143,7 +143,7 @@ fn a_forgotten_member_is_removed_everywhere_and_only_a_restart_brings_it_back() 
     let mut stale = Vec::new();
     let (incarnation, versions) = (last.incarnation, last.versions());
     let (node, meta) = (last.name(), last.meta());
-    let alive = mingle_wire::Alive { incarnation, node, address: last.address(), meta, versions };
+    let alive = Alive { incarnation, node, address: last.address(), meta, versions };
     Message::Alive(alive).encode(&mut stale);
     for viewer in 0..11 {
         world.inject(viewer, address(1), &stale);
