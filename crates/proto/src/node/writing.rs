@@ -539,6 +539,9 @@ impl Node {
 
     /// A member that is not alive may have restarted with an older version, and must read its verdict.
     pub(super) fn form_of_claims(&self, recipient: MemberKey) -> Form {
+        if self.broadcasts.is_empty() {
+            return Form::Long;
+        }
         let (slot, ours) = (self.members.get(recipient), self.members.local().profile.versions());
         let theirs = slot.profile.versions();
         let is_understood = slot.state == State::Alive
