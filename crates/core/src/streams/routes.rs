@@ -20,8 +20,9 @@ pub(crate) const DIALECT: u8 = 5;
 pub(crate) const PATIENCE: Duration = Duration::from_millis(250);
 /// The most links in doubt. Other members are only dialled directly.
 const MAX_ROUTES: usize = 256;
-/// The pause between new routes while this node lacks CPU time.
+/// The first and the longest pause between new routes while this node lacks CPU time.
 const STARVED_PAUSE: Duration = Duration::from_secs(2);
+const LONGEST_STARVED_PAUSE: Duration = Duration::from_secs(8);
 /// The most packets that wait for a tunnel.
 pub(crate) const MAX_QUEUED: usize = 64;
 
@@ -86,8 +87,8 @@ pub(crate) struct Table {
     pub(crate) new: Vec<(Arc<str>, mpsc::Receiver<Vec<u8>>)>,
     /// The tunnels that members have opened, which also carry the responses.
     pub(crate) returns: BTreeMap<SocketAddr, Tunnel>,
-    /// The time at which the newest route began.
-    added: Option<Instant>,
+    /// The time of the last new route, and the pause that follows it while this node lacks CPU time.
+    added: Option<(Instant, Duration)>,
 }
 
 #[derive(Debug, Default)]
@@ -111,11 +112,13 @@ impl Routes {
                 route.used = used;
                 return !std::mem::replace(&mut route.is_doubted, true);
             }
-            let is_early = table.added.is_some_and(|added| used < added + STARVED_PAUSE);
-            if table.routes.len() >= MAX_ROUTES || (is_early && self.is_starved.load(Relaxed)) {
+            let last = table.added.filter(|_| self.is_starved.load(Relaxed));
+            let is_early = last.is_some_and(|(added, pause)| used < added + pause);
+            if table.routes.len() >= MAX_ROUTES || is_early {
                 return false;
             }
-            table.added = Some(used);
+            let pause = last.map_or(STARVED_PAUSE, |(_, it)| LONGEST_STARVED_PAUSE.min(2 * it));
+            table.added = Some((used, pause));
             let (tunnel, packets) = mpsc::channel(MAX_QUEUED);
             let route = Route {
                 address: member.address(),
