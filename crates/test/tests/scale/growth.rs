@@ -44,7 +44,7 @@ fn the_traffic_for_each_joining_member_grows_at_most_logarithmically() {
 }
 
 /// The bytes per agent and restarted member. A change of 5 % in either direction needs a reason.
-const ROLLING_RESTART: f64 = 2389.0;
+const ROLLING_RESTART: f64 = 2324.0;
 
 #[test]
 fn the_traffic_of_a_rolling_restart_stays_as_recorded() {
