@@ -65,7 +65,7 @@ def peers(path: Path) -> Table:
     ]
     records: dict[str, list[Any]] = {}
     for record in lines(path):
-        if not record["equal"]:
+        if not record["equal"] and record["system"] != "mingle-lean":
             records.setdefault(record["hello"]["system"], []).append(record)
 
     def figure(system: str, nodes: int, pointer: str, times: float) -> float | None:
