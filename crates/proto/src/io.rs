@@ -243,7 +243,7 @@ pub enum Command<'a> {
         incarnation: Incarnation,
     },
     /// Like [`Command::AnnounceLeaving`], but without its broadcast. The caller sends the node's new
-    /// claim to each member instead.
+    /// claim to each member instead. A node that is still gossiping its last claim broadcasts anyway.
     MarkLeaving {
         /// The command's number.
         request: RequestId,

@@ -54,6 +54,8 @@ impl Node {
         }
         let held = self.members.local().profile.clone();
         if let Some(versions) = held.versions().leaving().filter(|new| *new != held.versions()) {
+            // A member that has yet to learn of this node would ignore its notice.
+            let broadcasts = broadcasts || self.broadcasts.contains(MemberKey::LOCAL);
             let before = self.local_incarnation();
             let incarnation = before.next();
             let alive = Alive { versions, ..held.alive(incarnation) };

@@ -116,6 +116,18 @@ fn an_announcement_in_notices_is_gossiped_on_only_by_members_without_one() {
 }
 
 #[test]
+fn a_node_that_has_just_joined_broadcasts_its_announcement_despite_its_notices() {
+    let mut world = cluster(&[0xad; 12]);
+    let new = world.add(&Config::lan(), with_pmax(12, 0xad));
+    world.join(new, 0);
+    world.run(MOMENT);
+    assert!((1..new).any(|viewer| world.state(viewer, new).is_none()));
+    world.command(new, Command::MarkLeaving { request: RequestId(8) });
+    world.run(MOMENT);
+    assert!((0..new).all(|viewer| sees_leaving(&world, viewer, new)));
+}
+
+#[test]
 fn a_member_that_misses_an_announcement_and_its_gossip_still_learns_it() {
     let mut world = cluster(&[0x95; 12]);
     world.up[2] = false;
