@@ -20,6 +20,9 @@ const MAX_ATTEMPTS: usize = 3;
 /// The longest time for which a restarted node waits for its first attempt, before it looks for all
 /// remembered members. The first pause of slow profiles would be too long.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(1);
+/// The attempts of all nodes together for remembered members, while those keep returning. Most that
+/// respond have then joined already, and gossip is about to bring them.
+const WHILE_RETURNING: usize = 8;
 
 impl Node {
     /// Returns how many members and seeds are missing.
@@ -125,7 +128,7 @@ impl Node {
     pub(super) fn on_reconnect_tick(&mut self) {
         let Missing { failed, seeds, remembered } = self.missing();
         let missing = failed + seeds + remembered;
-        self.drop_found_remembered();
+        let are_returning = self.drop_found_remembered();
         if missing == 0 || self.leaving != Leaving::No {
             return;
         }
@@ -144,7 +147,9 @@ impl Node {
         self.reconnect_pause = self.reconnect_pause.saturating_mul(2).min(longest);
         let others = self.members.live_others();
         // All live members are looking, so each of them makes only its share of the attempts.
-        if has_dialled || others > missing && self.rng.index(others) >= missing {
+        let spared = if are_returning { remembered.saturating_sub(WHILE_RETURNING) } else { 0 };
+        let attempts = missing - spared;
+        if has_dialled || others > attempts && self.rng.index(others) >= attempts {
             return;
         }
         if !is_first {

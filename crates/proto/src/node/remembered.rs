@@ -68,12 +68,14 @@ impl Node {
         self.add_seed(address, SeedKind::Remembered);
     }
 
-    /// Drops the members whose addresses are no longer missing.
-    pub(super) fn drop_found_remembered(&mut self) {
+    /// Drops the members whose addresses are no longer missing. Returns `true` if there were any.
+    pub(super) fn drop_found_remembered(&mut self) -> bool {
         let Remembered { members, next_dial, next_ping, .. } = &mut self.remembered;
+        let before = members.len();
         members.retain(|entry| self.seeds.is_remembered(entry.address));
         members.shrink_to_fit();
         (*next_dial, *next_ping) = (members.len().min(*next_dial), members.len().min(*next_ping));
+        members.len() < before
     }
 
     /// Returns the next address that is still missing and is not being dialled.

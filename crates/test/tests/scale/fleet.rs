@@ -83,6 +83,19 @@ impl Fleet {
         self.world.sleep(5 * SECOND).await;
     }
 
+    /// Kills all hosts, and starts them again at this pace.
+    pub(crate) async fn restart_all(&self, pace: Duration) {
+        for host in &self.hosts {
+            host.kill().await;
+        }
+        for host in &self.hosts {
+            host.restart().await;
+            self.world.sleep(pace).await;
+        }
+        self.settle(&self.hosts).await;
+        self.world.sleep(5 * SECOND).await;
+    }
+
     /// Waits until each of these hosts has listed all instances as healthy.
     async fn settle(&self, hosts: &[Host<Agent>]) {
         let all = self.hosts.len();

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use mingle_test::for_seeds;
 
-use crate::fleet::Fleet;
+use crate::fleet::{Fleet, SECOND};
 
 /// Prints the bytes per agent and joining member by kind, and returns their sum.
 fn report(step: &str, fleet: &Fleet) -> f64 {
@@ -53,4 +53,20 @@ fn the_traffic_of_a_rolling_restart_stays_as_recorded() {
         (bytes / ROLLING_RESTART - 1.0).abs() < 0.05,
         "{bytes:.0} instead of {ROLLING_RESTART}"
     );
+}
+
+#[test]
+fn restarted_members_do_not_all_dial_those_that_gossip_is_about_to_bring() {
+    const SIZE: usize = 60;
+    for_seeds(0..2, |world| async move {
+        let fleet = Fleet::start(&world, SIZE).await;
+        fleet.take_traffic();
+        fleet.restart_all(SECOND / 10).await;
+        report("full restart", &fleet);
+        let mut dials = 0;
+        for host in &fleet.hosts {
+            dials += host.run(async |it| it.node.stats().await).await.get("reconnects").unwrap();
+        }
+        assert!(dials < SIZE as u64 * 5 / 2, "{dials} exchanges of whole views");
+    });
 }
