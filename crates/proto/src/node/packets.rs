@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 
 use mingle_wire::{
-    Ack, Address, IndirectPing, Message, Nack, Ping, SECOND_DIALECT, SeqNo, Source, State,
-    memberlist,
+    Ack, Address, DecodeError, IndirectPing, Message, Nack, Ping, SECOND_DIALECT, SeqNo, Source,
+    State, memberlist,
 };
 use serde::{Deserialize, Serialize};
 
 use super::Node;
+use super::corrections::is_from_subject;
 use super::writing::{Form, Intent};
 use crate::members::hash_of;
 use crate::timers::Timer;
@@ -91,6 +92,17 @@ impl Node {
             Message::IndirectPing(ping) => self.on_indirect_ping(from, &ping),
             Message::Ack(ack) => self.on_ack(from, &ack, received),
             Message::Nack(nack) => self.on_nack(nack),
+            // No member sends this, and a correction would be longer.
+            Message::Alive(alive)
+                if form == Form::Short
+                    && is_from_subject(
+                        &alive,
+                        self.port_or_own(alive.address.port),
+                        Via::Packet(from),
+                    ) =>
+            {
+                self.counters.refuse(DecodeError::UnsupportedType);
+            }
             Message::Alive(alive) => {
                 self.counters.count(Counter::AlivesReceived);
                 self.on_alive_packet(from, &alive);

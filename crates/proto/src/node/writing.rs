@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use mingle_wire::memberlist::{self, COMPOUND_OVERHEAD, PART_OVERHEAD, RECIPIENT_OVERHEAD};
 use mingle_wire::{
-    Ack, Checksum, Dead, Incarnation, IndirectPing, Message, Nack, Ping, SeqNo, Source, State,
-    StreamMessage, Suspect,
+    Ack, Address, Checksum, Dead, Incarnation, IndirectPing, Message, Nack, Ping, SeqNo, Source,
+    State, StreamMessage, Suspect,
 };
 
 use super::Node;
@@ -36,10 +36,15 @@ pub(super) enum Form {
 
 impl Form {
     /// Writes a packet whose claims have this form.
-    fn write_packet<'p>(self, parts: impl Iterator<Item = &'p [u8]> + Clone, out: &mut Vec<u8>) {
+    fn write_packet<'p>(
+        self,
+        parts: impl Iterator<Item = &'p [u8]> + Clone,
+        sender: Address,
+        out: &mut Vec<u8>,
+    ) {
         match self {
             Self::Long => memberlist::write_packet(parts, out),
-            Self::Short => memberlist::write_short_claims(parts, out),
+            Self::Short => memberlist::write_short_claims(parts, sender, out),
         }
     }
 }
@@ -502,7 +507,7 @@ impl Node {
             self.broadcasts.take(left, PART_OVERHEAD, MAX_PARTS - 1);
         }
         let parts = std::iter::once(message).chain(self.broadcasts.taken());
-        claims.write_packet(parts, buffer);
+        claims.write_packet(parts, self.members.local().profile.address(), buffer);
         self.finish_claims();
         let left = room.to(to).saturating_sub(buffer.len().max(used));
         self.packet(to, Checksum::Omit, left)
@@ -530,7 +535,8 @@ impl Node {
         buffer.clear();
         let mut parts = self.broadcasts.taken().peekable();
         parts.peek()?;
-        self.form_of_claims(recipient).write_packet(parts, buffer);
+        let sender = self.members.local().profile.address();
+        self.form_of_claims(recipient).write_packet(parts, sender, buffer);
         self.finish_claims();
         let used = buffer.len() + COMPOUND_OVERHEAD + PART_OVERHEAD;
         self.mark_for(recipient, buffer);

@@ -134,6 +134,30 @@ fn a_correction_is_not_longer_than_the_corrected_claim() {
 }
 
 #[test]
+fn a_member_that_shortens_claims_is_corrected_within_the_length_of_its_own() {
+    let config = Config { probe_interval: 1000 * SECOND, ..Config::lan() };
+    let mut world = World::new(1, &config);
+    announce_strangers(&mut world, 0, 1..2, b"");
+    let (incarnation, node) = (Incarnation::FIRST, &name(1));
+    inject(&mut world, 0, &Message::Dead(Dead { incarnation, node, from: "n0" }));
+    let versions = world.nodes[0].local().versions();
+    let alive = Alive { incarnation, node, address: address(1).into(), meta: &[], versions };
+    let mut claim = Vec::new();
+    Message::Alive(alive).encode(&mut claim);
+    // The first packet has a forged source, because only other members shorten this claim.
+    for (writer, corrections) in [(2, 0), (1, 1)] {
+        let mut body = Vec::new();
+        memberlist::write_short_claims([&*claim].into_iter(), address(writer).into(), &mut body);
+        world.run(2 * SECOND);
+        world.packets.clear();
+        world.inject(0, address(1), &body);
+        assert_eq!(count(&world, 0, Counter::Corrections), corrections);
+        let mut sent = world.packets.iter().flat_map(|it| memberlist::split(&it.3));
+        assert!(sent.all(|part| part.unwrap().len() <= body.len()));
+    }
+}
+
+#[test]
 fn a_node_with_a_long_name_can_correct_one_with_a_short_name() {
     let config = Config { probe_interval: 1000 * SECOND, ..Config::lan() };
     let mut world = World::new(0, &config);

@@ -273,7 +273,8 @@ fn claims_are_short_only_for_alive_members_that_understand_it() {
     }
     world.packets.clear();
     for meta in 0..20 {
-        world.command(0, Command::SetMeta { request: RequestId(meta.into()), meta: &[meta] });
+        // A node shortens only the claims about others.
+        world.command(1, Command::SetMeta { request: RequestId(meta.into()), meta: &[meta] });
         world.run(SECOND);
     }
     let receives = |node, kind| {
@@ -282,5 +283,5 @@ fn claims_are_short_only_for_alive_members_that_understand_it() {
     };
     assert_eq!([1, 2, 3, 4].map(|node| receives(node, 0xd7)), [true, false, false, false]);
     assert!([2, 3, 4].into_iter().all(|node| receives(node, 4)));
-    assert!((1..4).all(|viewer| world.nodes[viewer].member(&name(0)).unwrap().meta() == [19]));
+    assert!((0..4).all(|viewer| world.nodes[viewer].member(&name(1)).unwrap().meta() == [19]));
 }

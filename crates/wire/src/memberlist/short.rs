@@ -9,10 +9,10 @@ use super::{claimed, decode_message, kind};
 use crate::reader::{Reader, write_name};
 use crate::{Ack, Address, Alive, Dead, DecodeError, Ip, Message, Ping, SeqNo, Source, Versions};
 
-/// Returns whether a bare message is a ping or an ack in the short form.
+/// Returns whether a bare message has the short form.
 #[must_use]
 pub const fn is_short(part: &[u8]) -> bool {
-    matches!(part, [kind::SHORT_PING | kind::SHORT_ACK, ..])
+    matches!(part, [kind::SHORT_PING | kind::SHORT_ACK | kind::SHORT_ALIVE | kind::SHORT_DEAD, ..])
 }
 
 impl Ping<'_> {
@@ -44,13 +44,22 @@ impl Ack<'_> {
 
 /// Works like [`write_packet`](super::write_packet), but writes alive and dead claims in the short form.
 ///
+/// An alive claim with the address of the `sender` stays long. Its recipient may respond with a
+/// correction, which must not be longer than the claim.
+///
 /// # Panics
 ///
 /// Panics like that function.
-pub fn write_short_claims<'p>(parts: impl Iterator<Item = &'p [u8]> + Clone, out: &mut Vec<u8>) {
+pub fn write_short_claims<'p>(
+    parts: impl Iterator<Item = &'p [u8]> + Clone,
+    sender: Address,
+    out: &mut Vec<u8>,
+) {
     let claim = |part| claimed(part).and_then(|_| decode_message(part).ok());
     write_parts(parts, out, |part, out| match claim(part) {
-        Some(Message::Alive(Alive { incarnation, node, address, meta, versions })) => {
+        Some(Message::Alive(Alive { incarnation, node, address, meta, versions }))
+            if !address.same_endpoint(&sender) =>
+        {
             out.push(kind::SHORT_ALIVE);
             out.extend_from_slice(&incarnation.get().to_be_bytes());
             write_name(node, out);

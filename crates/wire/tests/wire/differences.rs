@@ -100,10 +100,12 @@ fn short_pings_and_acks_decode_to_the_usual_messages() {
     assert_eq!(decode_message(&body), Ok(Message::Ack(ack)));
 }
 
+const SENDER: Address = Address { ip: Ip::V4([10, 0, 0, 2]), port: 7946 };
+
 fn shortened(claims: &[Message<'_>]) -> Vec<u8> {
     let (mut parts, mut body) = (vec![Vec::new(); claims.len()], Vec::new());
     claims.iter().zip(&mut parts).for_each(|(claim, part)| claim.encode(part));
-    write_short_claims(parts.iter().map(Vec::as_slice), &mut body);
+    write_short_claims(parts.iter().map(Vec::as_slice), SENDER, &mut body);
     body
 }
 
@@ -122,6 +124,10 @@ fn short_claims_decode_to_the_usual_messages_and_have_their_limits() {
         Message::Suspect(Suspect { incarnation, node, from: "b" }),
     ];
     assert_eq!(Vec::from_iter(messages(&shortened(&claims))), claims.map(Ok));
+
+    let (own, mut long) = (alive(SENDER.ip, b"m"), Vec::new());
+    own.encode(&mut long);
+    assert_eq!(shortened(&[own]), long);
 
     let (alive, dead) = (shortened(&claims[..1]), shortened(&claims[1..2]));
     assert_eq!(alive, b"\xd7\0\0\x01\x02\x01a\x01\xad\x02\x02\x05\x05\x1f\x0a\x04\x0a\0\0\x01m");
