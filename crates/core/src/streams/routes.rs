@@ -182,3 +182,36 @@ impl Routes {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use mingle_wire::State;
+
+    use super::*;
+    use crate::history::member::tests::member;
+
+    /// Doubts another member each second, and returns the seconds in which a route began.
+    async fn additions(routes: &Routes, seconds: std::ops::Range<u32>) -> Vec<u32> {
+        let mut added = Vec::new();
+        for second in seconds {
+            let name = second.to_string();
+            routes.doubt(&member(&name, State::Alive, SystemTime::UNIX_EPOCH));
+            added.extend(routes.read(&name, |_| second));
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        added
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_pause_between_routes_doubles_only_while_cpu_time_is_lacking() {
+        let routes = Routes::default();
+        routes.is_starved.store(true, Relaxed);
+        assert_eq!(additions(&routes, 0..24).await, [0, 2, 6, 14, 22]);
+        routes.is_starved.store(false, Relaxed);
+        assert_eq!(additions(&routes, 24..26).await, [24, 25]);
+        routes.is_starved.store(true, Relaxed);
+        assert_eq!(additions(&routes, 26..32).await, [27, 31]);
+    }
+}
