@@ -26,5 +26,7 @@ spec:
     - name: coredns
       image: registry.example.org/tools:1
       command: [coredns, -conf, /config/Corefile]
+      # This is kubeadm's request. A pod without one gets almost no CPU time on a busy node.
+      resources: {requests: {cpu: 100m}}
       volumeMounts: [{name: config, mountPath: /config}]
   volumes: [{name: config, configMap: {name: coredns}}]

@@ -23,6 +23,7 @@ class Shop:
             "command": ["sh", "-c", "hostname > /tmp/index.html; exec httpd -f -p 8080 -h /tmp"],
             "env": [{"name": name, "value": value} for name, value in variables.items()],
             "volumeMounts": [{"name": "token", "mountPath": "/token"}],
+            "resources": {"requests": {"cpu": "100m"}},
         }
         token = {"name": "token", "secret": {"secretName": "mingle-token", "defaultMode": 0o440}}
         for name, host in zip(self.pods, cluster.hosts):
