@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use mingle_wire::memberlist::{self, COMPOUND_OVERHEAD, PART_OVERHEAD, RECIPIENT_OVERHEAD};
 use mingle_wire::{
-    Ack, Address, Checksum, Dead, Incarnation, IndirectPing, Message, Nack, Ping, SeqNo, Source,
-    State, StreamMessage, Suspect,
+    Ack, Checksum, Dead, Incarnation, IndirectPing, Message, Nack, Ping, SeqNo, Source, State,
+    StreamMessage, Suspect,
 };
 
 use super::Node;
@@ -14,8 +14,8 @@ use super::commands::checksum_for;
 use super::differences::Request;
 use crate::members::MemberKey;
 use crate::{
-    Answer, Buddies, Content, Counter, Done, Event, ExchangeId, Instant, Output, RequestError,
-    RequestId, Room,
+    Answer, Buddies, Content, Counter, Done, Event, ExchangeId, Instant, Output, Profile,
+    RequestError, RequestId, Room,
 };
 
 /// The maximum number of parts in a compound message, whose count is one byte.
@@ -39,12 +39,12 @@ impl Form {
     fn write_packet<'p>(
         self,
         parts: impl Iterator<Item = &'p [u8]> + Clone,
-        sender: Address,
+        sender: &Profile,
         out: &mut Vec<u8>,
     ) {
         match self {
             Self::Long => memberlist::write_packet(parts, out),
-            Self::Short => memberlist::write_short_claims(parts, sender, out),
+            Self::Short => memberlist::write_short_claims(parts, sender.address(), out),
         }
     }
 }
@@ -507,7 +507,7 @@ impl Node {
             self.broadcasts.take(left, PART_OVERHEAD, MAX_PARTS - 1);
         }
         let parts = std::iter::once(message).chain(self.broadcasts.taken());
-        claims.write_packet(parts, self.members.local().profile.address(), buffer);
+        claims.write_packet(parts, &self.members.local().profile, buffer);
         self.finish_claims();
         let left = room.to(to).saturating_sub(buffer.len().max(used));
         self.packet(to, Checksum::Omit, left)
@@ -535,7 +535,7 @@ impl Node {
         buffer.clear();
         let mut parts = self.broadcasts.taken().peekable();
         parts.peek()?;
-        let sender = self.members.local().profile.address();
+        let sender = &self.members.local().profile;
         self.form_of_claims(recipient).write_packet(parts, sender, buffer);
         self.finish_claims();
         let used = buffer.len() + COMPOUND_OVERHEAD + PART_OVERHEAD;
