@@ -51,9 +51,11 @@ fn chain(
 fn join_and_crash(transport: &[&str]) {
     let a = Agent::start("a", transport);
     let gossip = a.gossip();
-    let joined = [transport, &["--join", &gossip]].concat();
+    // On a busy machine, a handshake can outlast the 1 s that this profile gives to one attempt.
+    let joined = [transport, &["--retry-join", &gossip]].concat();
     let (b, c) = (Agent::start("b", &joined), Agent::start("c", &joined));
     a.wait_for_state("c", "alive");
+    b.wait_for_state("c", "alive");
     let info = a.ask(&["info"]);
     let expected = format!("({})", transport[1].to_uppercase());
     assert!(info.contains(&expected), "{info}");

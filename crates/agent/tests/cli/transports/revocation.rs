@@ -11,7 +11,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use crate::process::{Agent, cluster, run, run_fine, run_refused, wait, write_secret};
+use crate::process::{Agent, run, run_fine, run_refused, wait, write_secret};
 
 struct Ca {
     folder: TempDir,
@@ -73,7 +73,15 @@ fn a_running_agent_is_evicted_within_30_seconds_without_a_reload() {
     let ca = Ca::new();
     let own = [1, 2, 3].map(|serial| ca.issue(serial));
     let [ours, stolen] = ["ours", "stolen"].map(|name| ca.write(name, &ca.issuer.pem()));
-    let [a, b, c] = cluster([&tls(&own[0], &ours), &tls(&own[1], &ours), &tls(&own[2], &stolen)]);
+    let a = Agent::start("a", &tls(&own[0], &ours));
+    let [b, c] = [("b", &own[1], &ours), ("c", &own[2], &stolen)].map(|(name, own, authority)| {
+        Agent::start(name, &[&tls(own, authority)[..], &["--retry-join", &a.gossip()]].concat())
+    });
+    for agent in [&a, &b, &c] {
+        for name in ["a", "b", "c"] {
+            agent.wait_for_state(name, "alive");
+        }
+    }
     let has = |agent: &Agent, key| run(&["kv", "get", key, "--http", &agent.http]).status.success();
     a.ask(&["kv", "put", "before", "1"]);
     wait("c has the first write", || has(&c, "before"));
