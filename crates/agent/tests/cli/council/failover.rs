@@ -120,9 +120,12 @@ fn a_frozen_agent_gets_no_request_that_another_can_serve() {
 fn a_slow_agent_still_gets_the_request_when_all_others_are_down() {
     let (slow, listener) = (Agent::start("slow", &[]), TcpListener::bind("127.0.0.1:0").unwrap());
     let second = listener.local_addr().unwrap().to_string();
-    slow.signal("-STOP");
+    slow.pause();
     let mut writer = Running::start(&mut through(&[&slow.http, &second], "kv put key 1", ""));
-    drop((listener.accept().unwrap(), listener));
+    let health_check = listener.accept().unwrap();
+    // The port must close first. A write that still connects may have arrived, so it is not repeated.
+    drop(listener);
+    drop(health_check);
     slow.signal("-CONT");
     assert_eq!((&*writer.line(), writer.end()), ("written, confirmed by slow", Some(0)));
 }
