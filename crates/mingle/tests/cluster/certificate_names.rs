@@ -368,9 +368,12 @@ async fn a_member_that_rests_exchanges_views(site: Site) {
 
 async fn correct_names_work_whoever_checks_them(site: Site) {
     let mut nodes: Vec<Cluster> = Vec::new();
+    // The nodes probe each other, but a busy machine must not make them declare a member dead.
+    let config = Config { tcp_timeout: Config::lan().tcp_timeout, suspicion_mult: 100, ..quick() };
     let all = [Names::Checked, Names::Ignored, Names::Checked, Names::Checked];
     for (name, names) in ["a", "b", "c", "d"].into_iter().zip(all) {
-        let node = watchful(name).start_on(site.bind(name, names, any_port()).await).unwrap();
+        let builder = Cluster::builder(name).config(config.clone());
+        let node = builder.start_on(site.bind(name, names, any_port()).await).unwrap();
         if let Some(last) = nodes.last() {
             join(&node, last).await;
         }
