@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
 
-use crate::process::{Running, free, mingle, sentence, set_mode, wait, write_secret};
+use crate::process::{Running, close, free, mingle, sentence, set_mode, wait, write_secret};
 
 const CONFIG: &str = ".config/mingle/mingle.toml";
 const CONTACT: &str = ".config/mingle/client.json";
@@ -154,7 +154,8 @@ fn a_bad_invitation_leaves_nothing_behind() {
     assert!(b.refuses(&mut b.init(&[&new, "--metrics", &http]), 1).contains("--metrics"));
     let taken = TcpListener::bind(b.addresses[1]).unwrap();
     assert!(b.refuses(&mut b.init(&[&new]), 1).contains("--http"));
-    drop((taken, agent));
+    close(taken);
+    drop(agent);
     assert!(b.refuses(&mut b.init(&[&new, "--timeout", "2s"]), 1).contains("no seed"));
     let _agent = a.start();
     fs::write(a.path("invitation"), new).unwrap();

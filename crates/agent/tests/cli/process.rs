@@ -199,6 +199,15 @@ pub(crate) fn free() -> [SocketAddr; 2] {
     listeners.map(|listener| listener.local_addr().unwrap())
 }
 
+/// Closes a port, and waits for the effect. A process that another test is starting holds a copy
+/// of every socket until its program begins.
+#[cfg(unix)]
+pub(crate) fn close(listener: TcpListener) {
+    let address = listener.local_addr().unwrap();
+    drop(listener);
+    wait("the port is closed", || TcpStream::connect(address).is_err());
+}
+
 /// Polls until the condition holds.
 pub(crate) fn wait(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();

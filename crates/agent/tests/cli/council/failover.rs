@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use super::{STAY, founded};
-use crate::process::{Agent, Running, free, mingle, sentence, wait};
+use crate::process::{Agent, Running, close, free, mingle, sentence, wait};
 
 /// Returns a command that knows these agents, with a shell script unless that is empty.
 fn through(addresses: &[&str], words: &str, script: &str) -> Command {
@@ -118,13 +118,13 @@ fn a_frozen_agent_gets_no_request_that_another_can_serve() {
 
 #[test]
 fn a_slow_agent_still_gets_the_request_when_all_others_are_down() {
-    let (slow, listener) = (Agent::start("slow", &[]), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (slow, listener) = (Agent::start("slow", &[]), TcpListener::bind(free()[0]).unwrap());
     let second = listener.local_addr().unwrap().to_string();
     slow.pause();
     let mut writer = Running::start(&mut through(&[&slow.http, &second], "kv put key 1", ""));
     let health_check = listener.accept().unwrap();
     // The port must close first. A write that still connects may have arrived, so it is not repeated.
-    drop(listener);
+    close(listener);
     drop(health_check);
     slow.signal("-CONT");
     assert_eq!((&*writer.line(), writer.end()), ("written, confirmed by slow", Some(0)));

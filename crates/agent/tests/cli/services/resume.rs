@@ -6,7 +6,7 @@ use std::sync::mpsc;
 
 use super::consul::call;
 use super::{statuses, until};
-use crate::process::{Agent, DEADLINE};
+use crate::process::{Agent, DEADLINE, close};
 
 fn put(agent: &Agent, path: &str, body: &str) {
     assert_eq!(call(agent, &format!("PUT /v1/agent/{path}"), body).status, 200, "{path}");
@@ -50,7 +50,7 @@ fn each_kind_of_check_runs_again_without_waiting_for_its_interval() {
 
     until(&agent, "db", "a/db=passing");
     change(&agent, "drain db");
-    drop(listener);
+    close(listener.unwrap());
     assert!(agent.ask(&["services", "resume", "db"]).contains("is critical"));
 }
 
