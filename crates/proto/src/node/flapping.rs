@@ -102,6 +102,13 @@ impl Node {
         self.flapping.in_touch.is_some_and(|at| self.now.since(at) >= self.suspicion_bounds().min)
     }
 
+    /// Returns whether this process has just been paused. Drivers read packets before they fire
+    /// timers, so the only sign may be a timer that is still overdue.
+    fn has_just_woken(&self) -> bool {
+        self.flapping.woke.is_some_and(|at| self.now.since(at) <= self.suspicion_bounds().min)
+            || self.timers.next().is_some_and(|at| self.now.since(at) > self.config.probe_interval)
+    }
+
     fn postponed(&mut self) -> Option<&mut Verdict> {
         let present = self.local_incarnation();
         let verdict = self.flapping.consultation.as_mut()?.verdict.as_mut();
@@ -184,9 +191,7 @@ impl Node {
         let most_say = |count: usize| answers >= LEAST_ANSWERS && 2 * count > answers;
         let memory = self.config.rest_time.saturating_mul(MEMORY);
         // A rest waits for the network to work, which says nothing about the next pause.
-        let is_recent = |at| now.since(at) <= self.suspicion_bounds().min;
-        let has_died =
-            verdict.is_some() && most_say(dead) && !self.flapping.woke.is_some_and(is_recent);
+        let has_died = verdict.is_some() && most_say(dead) && !self.has_just_woken();
         let died_again = has_died && self.flapping.died.is_some_and(|at| now.since(at) <= memory);
         if has_died {
             self.flapping.died = Some(now);

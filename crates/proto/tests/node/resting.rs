@@ -37,6 +37,17 @@ fn accuse(world: &mut World) {
     world.inject(SICK, address(0), &body);
 }
 
+/// Returns the numbers of the questions in one consultation.
+fn questions(world: &World) -> Vec<u32> {
+    let numbers = world.packets.iter().filter_map(|(.., body)| match Opinion::decode(body) {
+        Ok(Opinion::Question { number, .. }) => Some(number),
+        _ => None,
+    });
+    let numbers: Vec<u32> = numbers.collect();
+    assert_eq!(numbers.len(), 16);
+    numbers
+}
+
 /// Returns how often the first node has seen the sick one come or go.
 fn flaps(world: &World) -> usize {
     let is_flap = |change: &&Change| matches!(change, Change::Failed | Change::Joined);
@@ -124,6 +135,24 @@ fn a_process_that_is_paused_again_and_again_returns_each_time() {
         assert!(world.all_see_all());
     }
     assert_eq!((flaps(&world), rests(&world)), (8, 0));
+}
+
+/// A driver reads all waiting packets before it fires timers, and members may answer meanwhile.
+#[test]
+fn a_pause_is_no_death_even_if_members_answer_before_the_timers_fire() {
+    let mut world = World::joined(8, &Config::lan());
+    for _ in 0..2 {
+        world.run_without(SICK, 15 * SECOND);
+        world.packets.clear();
+        accuse(&mut world);
+        for number in questions(&world) {
+            let mut body = Vec::new();
+            Opinion::Answer { number, is_well: true, sees_dead: true }.encode(&mut body);
+            world.inject(SICK, address(0), &body);
+        }
+        world.run(15 * SECOND);
+    }
+    assert_eq!((flaps(&world), rests(&world)), (4, 0));
 }
 
 #[test]
@@ -247,13 +276,7 @@ fn answers_that_waited_during_a_pause_count() {
         world.packets.clear();
         accuse(&mut world);
     }
-    let numbers = world.packets.iter().filter_map(|(.., body)| match Opinion::decode(body) {
-        Ok(Opinion::Question { number, .. }) => Some(number),
-        _ => None,
-    });
-    let numbers: Vec<u32> = numbers.collect();
-    assert_eq!(numbers.len(), 16);
-    for (read, number) in numbers.into_iter().enumerate() {
+    for (read, number) in questions(&world).into_iter().enumerate() {
         if read == 3 {
             world.now = world.now + SECOND;
         }
