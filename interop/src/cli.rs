@@ -60,7 +60,7 @@ enum Command {
     /// Run one process of such a council.
     #[command(hide = true)]
     CouncilMember(MemberOptions),
-    /// Use every feature of five agents, with restarts and failovers, and fail if their costs grow.
+    /// Use every feature of five agents, with restarts and failovers, and fail if their costs grow. Needs root.
     Soak(SoakOptions),
     /// Fail if agents have more live allocations after 10,000 operations than after 1,000.
     Count(CountOptions),
@@ -132,7 +132,9 @@ fn perform(command: Command) -> Result<ExitCode> {
             let tally = run(&peers, groups, &RunOptions { filter, logs, jobs })?;
             return Ok(if tally.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
-        Command::Chaos(_) | Command::Council(_) if !is_fit() => return Ok(ExitCode::from(2)),
+        Command::Chaos(_) | Command::Council(_) | Command::Soak(_) if !is_fit() => {
+            return Ok(ExitCode::from(2));
+        }
         Command::Council(options) => run_councils(&options)?,
         Command::CouncilMember(options) => run_member(options)?,
         Command::Soak(options) => run_soak(&options)?,

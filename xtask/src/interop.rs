@@ -50,6 +50,7 @@ impl Options {
             let program = self.with_agent()?;
             return self.run(program, "count");
         }
+        tools::install(&TOOLS);
         agent::for_tests(&[])?;
         install_peers()?;
         shell(&mut cargo(["build", "--release", "--features", "count-allocations,quic"]))?;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
 
-use super::namespace::{NAMESPACES, TOOL_TIMEOUT, ip};
+use super::namespace::{NAMESPACES, Namespace, TOOL_TIMEOUT, ip};
 use crate::peers::run_to_end;
 
 /// Returns what this machine lacks for chaos cases, each with a remedy. Empty if nothing is
@@ -50,7 +50,7 @@ const PREFIX: &str = "mingle-chaos-";
 /// # Errors
 ///
 /// Fails if a namespace or mount cannot be removed.
-pub(super) fn sweep() -> Result<()> {
+pub(crate) fn sweep() -> Result<()> {
     let entries = fs::read_dir(NAMESPACES).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     for name in names.filter(|name| is_orphaned(name)) {
@@ -70,6 +70,15 @@ pub(super) fn sweep() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Runs `work` in a new network namespace, which its threads and processes inherit.
+///
+/// # Errors
+///
+/// Fails if the namespace cannot be created, and returns the errors of `work`.
+pub(crate) fn isolated<T: Send>(name: &str, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    Namespace::create(&format!("{}-{name}", prefix()))?.run(work)
 }
 
 /// Checks whether the process that created this has ended. If another process has reused its id,

@@ -44,7 +44,7 @@ use crate::runner::{LogKeeping, empty_folder, work_through};
 
 pub(crate) use self::cases::Length;
 pub(crate) use self::council::{CouncilOptions, MemberOptions, run_councils, run_member};
-pub(crate) use self::machine::unmet_needs;
+pub(crate) use self::machine::{isolated, sweep, unmet_needs};
 pub(crate) use self::report::Results;
 
 /// The options of a run: which cases to run, and how.
@@ -74,7 +74,7 @@ pub(crate) struct ChaosOptions {
 pub(crate) fn run_chaos(peers: &Peers, options: &ChaosOptions) -> Result<Results> {
     peers.require_all()?;
     interrupt::install_handlers()?;
-    machine::sweep()?;
+    sweep()?;
     let scratch = tempfile::Builder::new().prefix("mingle-chaos-").tempdir()?;
     let logs = match &options.logs {
         LogKeeping::Discard => scratch.path().to_owned(),

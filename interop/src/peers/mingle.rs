@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -48,6 +49,8 @@ pub(crate) struct MingleOptions {
     pub(crate) profile: Profile,
     /// A file that replaces `/etc/resolv.conf` for this agent only. Needs root.
     pub(crate) resolver: Option<PathBuf>,
+    /// The ID of the agent's group, by which a firewall can recognise its sockets. Needs root.
+    pub(crate) group: Option<u32>,
     /// Seeds. The agent is ready once one of them has answered.
     pub(crate) join: Vec<SocketAddr>,
     /// `trace`, `debug`, `info`, `warn` or `error`.
@@ -73,6 +76,7 @@ impl MingleOptions {
             meta: None,
             profile: Profile::default(),
             resolver: None,
+            group: None,
             join: Vec::new(),
             log_level: "info".to_owned(),
             extra: Vec::new(),
@@ -132,6 +136,9 @@ impl MingleAgent {
             Some(resolver) => with_resolver(resolver, &program),
             None => Command::new(program),
         };
+        if let Some(group) = options.group {
+            command.gid(group);
+        }
         let transport = context.transport();
         command.args(options.arguments(bind, http, transport));
         if transport != Transport::Udp {

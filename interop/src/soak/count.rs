@@ -72,7 +72,7 @@ pub(crate) fn run_count(options: &CountOptions) -> Result<()> {
 
 /// Counts these kinds in a new cluster, and returns the number of those that failed.
 fn count_all(options: &CountOptions, kinds: &[&Operation]) -> Result<usize> {
-    let stage = Stage::start(options.transport)?;
+    let stage = Stage::start(options.transport, None)?;
     fill_histories(&stage.agents)?;
     let mut failed = 0;
     for operation in kinds {

@@ -33,7 +33,7 @@ fn is_planted(stage: &Stage, finding: &Value) -> bool {
         // Nobody reports to the checks of these services.
         "service_down" => is_about("job-"),
         "service_critical" => text("cause").starts_with("reused-"),
-        // This one is paused until it rests.
+        // This one is paused, and cut off until it rests.
         "overloaded" => members.all(|name| name == stage.agents[FLAPPING].name()),
         _ => false,
     }

@@ -19,6 +19,7 @@ use super::programs::Programs;
 use super::record::Record;
 use super::stage::{End, RESTARTED, Stage, VISITOR};
 use super::{churn, doctor, flapping, mixed};
+use crate::chaos::{isolated, sweep};
 use crate::interrupt;
 use crate::peers::Transport;
 use crate::view::View as _;
@@ -59,18 +60,21 @@ const CLIENTS: usize = 6;
 /// Fails if a cost grows, if an agent ends or panics, or if many operations fail.
 pub(crate) fn run_soak(options: &SoakOptions) -> Result<()> {
     interrupt::install_handlers()?;
+    sweep()?;
     let is_wanted = |transport: &&Transport| {
         !options.churn && options.transport.is_none_or(|only| only == **transport)
     };
     let results: Vec<_> = thread::scope(|scope| {
-        let start = |&it: &Transport| (it.to_string(), scope.spawn(move || soak(it)));
+        let start = |&it: &Transport| {
+            (it.to_string(), scope.spawn(move || isolated(&it.to_string(), || soak(it))))
+        };
         let mut runs: Vec<_> =
             Transport::value_variants().iter().filter(is_wanted).map(start).collect();
         if is_wanted(&&Transport::Udp) {
-            runs.push(("with serf".to_owned(), scope.spawn(mixed::soak)));
+            runs.push(("with serf".to_owned(), scope.spawn(|| isolated("serf", mixed::soak))));
         }
         if options.churn || is_wanted(&&Transport::Udp) {
-            runs.push(("churn".to_owned(), scope.spawn(churn::soak)));
+            runs.push(("churn".to_owned(), scope.spawn(|| isolated("churn", churn::soak))));
         }
         runs.into_iter().map(|(of, run)| (of, run.join().expect("a soak does not panic"))).collect()
     });
@@ -92,7 +96,8 @@ fn operations() -> impl Iterator<Item = &'static Operation> {
 }
 
 fn soak(transport: Transport) -> Result<Record> {
-    let mut stage = Stage::start(transport)?;
+    flapping::mark_connections()?;
+    let mut stage = Stage::start(transport, Some(flapping::GROUP))?;
     run(&mut stage, transport).map_err(|error| {
         let error = error.context(format!("see {}", stage.keep_files().display()));
         // The other clusters may run for another half hour.

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use tempfile::TempDir;
 
+use super::flapping::FLAPPING;
 use super::services;
 use crate::context::Context;
 use crate::peers::{Key, MingleAgent, MingleOptions, Peers, Profile, Transport, loopback_v4};
@@ -35,14 +36,15 @@ pub(super) const VISITOR: usize = 4;
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
 impl Stage {
-    /// Starts the agents, and founds their council.
-    pub(super) fn start(transport: Transport) -> Result<Self> {
+    /// Starts the agents, and founds their council. The one that flaps runs in `group`.
+    pub(super) fn start(transport: Transport, group: Option<u32>) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("mingle-soak-").tempdir()?;
         let context = Context::new(Peers::from_env(), folder.path().to_owned()).over(transport);
         let mut stage = Self { agents: Vec::new(), options: Vec::new(), context, folder };
         fs::write(stage.folder.path().join(SEEDS), "# Each agent reads this file every second.\n")?;
         for name in NAMES {
-            let options = stage.options_for(name)?;
+            let group = group.filter(|_| name == NAMES[FLAPPING]);
+            let options = MingleOptions { group, ..stage.options_for(name)? };
             stage.agents.push(MingleAgent::start(&stage.context, &options)?);
             stage.options.push(options);
         }
