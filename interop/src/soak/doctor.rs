@@ -1,5 +1,7 @@
 //! Checks that the doctor finds only the faults that a soak test has planted.
 
+use std::{fs, thread};
+
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
@@ -33,8 +35,18 @@ fn is_planted(stage: &Stage, finding: &Value) -> bool {
         // Nobody reports to the checks of these services.
         "service_down" => is_about("job-"),
         "service_critical" => text("cause").starts_with("reused-"),
+        "overloaded" if text("cause").contains("lacks CPU time") && is_machine_overloaded() => true,
         // This one is paused, and cut off until it rests.
         "overloaded" => members.all(|name| name == stage.agents[FLAPPING].name()),
         _ => false,
     }
+}
+
+/// Returns whether the kernel confirms that processes wait for a CPU. All clusters together cause
+/// this on a small machine.
+fn is_machine_overloaded() -> bool {
+    let averages = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let last_minute = averages.split(' ').next().and_then(|it| it.parse::<f64>().ok());
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    last_minute.is_some_and(|load| load > 4.0 * cores as f64)
 }
