@@ -41,8 +41,14 @@ pub(super) fn rest(stage: &Stage) -> Result<()> {
         die_and_return(stage, || agent.process().resume())?;
     }
     ensure!(rests()? <= before, "{} rests after pauses", agent.name());
+    // The agent checks its own HTTP port. A new status would raise its incarnation, and hide a death.
+    let http = agent.http().port();
     for _ in 0..MOST_DEATHS {
-        nft("add rule inet soak cut ct mark 1 drop")?;
+        nft(&format!(
+            "add rule inet soak cut tcp sport {http} accept
+             add rule inet soak cut tcp dport {http} accept
+             add rule inet soak cut ct mark 1 drop"
+        ))?;
         die_and_return(stage, || nft("flush chain inet soak cut"))?;
         if rests()? > before {
             return Ok(());
