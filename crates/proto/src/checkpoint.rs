@@ -42,7 +42,12 @@ impl Node {
             &self.neighbours,
             (&self.remembered, &self.receipts, &self.late_refutations, &self.delays),
             (&self.surveys, &self.clones, &self.closed_ports.firewalled),
-            (&self.horizons, &self.surveys.last_start, &self.flapping.woke),
+            (
+                &self.horizons,
+                &self.surveys.last_start,
+                &self.flapping.woke,
+                self.flapping.has_announced,
+            ),
         ))
         .expect("every field of a node can be encoded")
     }
@@ -69,8 +74,12 @@ impl Node {
                 postcard::take_from_bytes(rest)?;
         }
         if version >= 9 {
-            (node.horizons, node.surveys.last_start, node.flapping.woke) =
-                postcard::from_bytes(rest)?;
+            (
+                node.horizons,
+                node.surveys.last_start,
+                node.flapping.woke,
+                node.flapping.has_announced,
+            ) = postcard::from_bytes(rest)?;
         }
         Ok(node)
     }

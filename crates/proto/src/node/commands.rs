@@ -92,6 +92,7 @@ impl Node {
         let evidence = self.evidence(MemberKey::LOCAL, incarnation, Cause::Announced, Via::Own);
         self.members.set_profile(MemberKey::LOCAL, profile, self.local_incarnation());
         self.raise_incarnation(incarnation);
+        self.note_announcement();
         self.emit_change(Change::Updated, MemberKey::LOCAL, evidence);
         self.complete(request, Ok(Done::MetaSet));
     }

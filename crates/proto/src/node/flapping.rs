@@ -32,6 +32,10 @@ pub(crate) struct Flapping {
     /// The end of the last pause of over a probe interval. Checkpoints append it separately.
     #[serde(skip)]
     pub(crate) woke: Option<Instant>,
+    /// `true` if the metadata has changed since the last answered probe, or the end of an outage.
+    /// Checkpoints append it separately.
+    #[serde(skip)]
+    pub(crate) has_announced: bool,
 }
 
 /// Accusations without a long pause between them.
@@ -95,6 +99,23 @@ impl Node {
             consultation.is_accused = true;
         }
         may_be_dead
+    }
+
+    /// Notes new metadata. Its incarnation ends a death without a refutation, and no member mentions
+    /// that death afterwards. An outage may have ended unnoticed, so the node asks before it gossips.
+    pub(super) fn note_announcement(&mut self) {
+        self.flapping.has_announced = true;
+        if self.is_out_of_touch() && !self.is_resting() {
+            self.consult();
+        }
+    }
+
+    /// Asks again at the first sign of life after an outage in which the metadata changed.
+    pub(super) fn look_for_hidden_death(&mut self) {
+        if self.flapping.has_announced && self.is_out_of_touch() && !self.is_resting() {
+            self.flapping.has_announced = false;
+            self.consult();
+        }
     }
 
     /// Returns whether a whole suspicion may have passed since a member last answered this node.
@@ -187,8 +208,15 @@ impl Node {
         self.timers.cancel(Timer::Rest);
         let Consultation { open, well, dead, witness, is_accused, verdict, .. } = consultation;
         let answers = QUESTIONS - open.len();
-        let verdict = verdict.filter(|verdict| verdict.incarnation == self.local_incarnation());
         let most_say = |count: usize| answers >= LEAST_ANSWERS && 2 * count > answers;
+        let incarnation = self.local_incarnation();
+        let hidden = witness.filter(|_| !is_accused && most_say(dead)).map(|from| Verdict {
+            incarnation,
+            cause: Cause::HeardDown { state: State::Dead },
+            via: Via::Packet(from),
+            show_to: None,
+        });
+        let verdict = verdict.or(hidden).filter(|verdict| verdict.incarnation == incarnation);
         let memory = self.config.rest_time.saturating_mul(MEMORY);
         // A rest waits for the network to work, which says nothing about the next pause.
         let has_died = verdict.is_some() && most_say(dead) && !self.has_just_woken();

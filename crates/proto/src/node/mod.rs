@@ -361,6 +361,10 @@ impl Node {
     /// Data from peers never causes a panic.
     pub fn handle(&mut self, now: Instant, input: Input<'_>) {
         self.advance(now);
+        if let Input::Packet { .. } | Input::Exchange { .. } | Input::ExchangeMessage { .. } = input
+        {
+            self.look_for_hidden_death();
+        }
         match input {
             Input::Packet { from, received, body } => self.on_packet(from, received, body),
             Input::Exchange { exchange, from, body } => self.on_exchange(exchange, from, body),

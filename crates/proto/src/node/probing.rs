@@ -130,7 +130,7 @@ impl Node {
     fn succeed(&mut self, probe: &Probe) {
         self.members.record_contact(probe.target, self.now);
         self.note_response();
-        self.flapping.in_touch = Some(probe.sent);
+        (self.flapping.in_touch, self.flapping.has_announced) = (Some(probe.sent), false);
         self.forget_origin(probe.target);
         // Most probes succeed even in an overload, and a shorter one would accuse the next slow member.
         if !probe.unsent && !self.is_starved() {

@@ -168,6 +168,26 @@ fn an_accusation_that_a_stream_delivers_after_an_outage_hides_no_death() {
     }
 }
 
+/// A health check that needs the network fails during each outage, and passes again after it.
+#[test]
+fn new_metadata_during_an_outage_neither_hides_a_death_nor_doubles_it() {
+    for (failed, passed) in (0..12).flat_map(|failed| [0, 2, 12].map(|passed| (failed, passed))) {
+        let mut world = World::joined(8, &Config::lan());
+        for is_second in [false, true] {
+            world.set_rule(|from, to, _| from != SICK && to != SICK);
+            world.run(failed * SECOND);
+            world.command(SICK, Command::SetMeta { request: RequestId(8), meta: b"critical" });
+            world.run((15 - failed) * SECOND);
+            world.heal();
+            world.run(passed * SECOND);
+            world.command(SICK, Command::SetMeta { request: RequestId(9), meta: b"passing" });
+            world.run(40 * SECOND);
+            let outcome = (rests(&world), world.all_see_all());
+            assert_eq!(outcome, (is_second.into(), !is_second), "after {failed} s and {passed} s");
+        }
+    }
+}
+
 #[test]
 fn the_suspicions_of_an_outage_end_in_no_verdict_during_the_rest() {
     let mut world = World::joined(8, &Config::lan());
