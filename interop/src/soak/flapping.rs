@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
+use super::doctor;
 use super::stage::{PATIENCE, Stage};
 use crate::peers::{MingleAgent, run_to_end};
 use crate::poll::{Attempt, wait_until};
@@ -41,17 +42,17 @@ pub(super) fn rest(stage: &Stage) -> Result<()> {
         die_and_return(stage, || agent.process().resume())?;
     }
     ensure!(rests()? <= before, "{} rests after pauses", agent.name());
-    // The agent checks its own HTTP port. A new status would raise its incarnation, and hide a death.
-    let http = agent.http().port();
     for _ in 0..MOST_DEATHS {
-        nft(&format!(
-            "add rule inet soak cut tcp sport {http} accept
-             add rule inet soak cut tcp dport {http} accept
-             add rule inet soak cut ct mark 1 drop"
-        ))?;
+        nft("add rule inet soak cut ct mark 1 drop")?;
         die_and_return(stage, || nft("flush chain inet soak cut"))?;
         if rests()? > before {
-            return Ok(());
+            // The outages also fail the agent's check of its own HTTP port.
+            return wait_until("the doctor to find no trace of the outages", PATIENCE, || {
+                Ok(match doctor::examine(stage, agent) {
+                    Ok(()) => Attempt::Done(()),
+                    Err(error) => Attempt::NotYet(format!("{error:#}")),
+                })
+            });
         }
     }
     bail!("{} does not rest after {MOST_DEATHS} deaths", agent.name())
