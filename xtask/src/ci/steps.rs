@@ -74,7 +74,7 @@ pub(super) const FIRST: &[Step] = &[
 pub(super) const LANES: Lanes =
     &[(0, LIVE), (3, TESTS), (19, LINTS), (19, PROTOCOLS), (19, LIBRARY)];
 
-/// The steps with the programs of others, and with deadlines in real time.
+/// The steps with the programs of others, or with deadlines in real time.
 const LIVE: &[Step] = &[
     step("interop", "cargo xtask interop", INTEROP),
     step("chaos", "cargo xtask chaos", INTEROP),
@@ -97,13 +97,7 @@ const LIVE: &[Step] = &[
     step("api", "cargo xtask api", PROGRAM),
     step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent-daemon/page"]]),
     step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
-    // The release check repeats it after any change of the agent.
-    step("windows", "cargo xtask windows", &[&["crates/agent-base/src/process/windows"]]),
-];
-
-const TESTS: &[Step] = &[
-    // It comes first because it suffers least from `interop`.
-    step("soak", "cargo xtask soak --count --operations 3000", INTEROP),
+    // Their agents have leases of a few seconds, which expire if another step here runs beside them.
     Step {
         includes: Some(&AGENT),
         // The steps `swarm` and `worlds` run the skipped tests, with these seeds and more.
@@ -116,6 +110,13 @@ const TESTS: &[Step] = &[
         )
     },
     AGENT,
+    // The release check repeats it after any change of the agent.
+    step("windows", "cargo xtask windows", &[&["crates/agent-base/src/process/windows"]]),
+];
+
+const TESTS: &[Step] = &[
+    // It comes first because it suffers least from `interop`.
+    step("soak", "cargo xtask soak --count --operations 3000", INTEROP),
     step("xtask", "cargo test -q --workspace --bin xtask --test commands", &[]),
     step("reference", "cargo test -q --workspace --tests -- reference:: the_manual_", &[]),
 ];
