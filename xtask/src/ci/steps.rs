@@ -97,7 +97,7 @@ const LIVE: &[Step] = &[
     step("api", "cargo xtask api", PROGRAM),
     step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent-daemon/page"]]),
     step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
-    // Their agents have leases of a few seconds, which expire if another step here runs beside them.
+    // Their agents have leases of a few seconds, which expire while other live steps load the machine.
     Step {
         includes: Some(&AGENT),
         // The steps `swarm` and `worlds` run the skipped tests, with these seeds and more.
