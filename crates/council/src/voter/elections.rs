@@ -66,6 +66,9 @@ impl Voter {
             // Random pauses keep voters from becoming candidates at the same moment.
             sleep(Duration::from_millis(50 + random() % 50)).await;
             let leads = self.leads();
+            if leads {
+                *lock(&self.in_office) = Some(Instant::now());
+            }
             match (std::mem::replace(&mut has_led, leads), leads) {
                 (false, true) => info!("this voter leads the council"),
                 (true, false) => info!("this voter no longer leads a quorum of the council"),

@@ -58,6 +58,8 @@ pub(crate) struct Voter {
     receipts: Receipts,
     /// The time of the last message from a leader, or of the last vote for a candidate.
     led: Mutex<Instant>,
+    /// The last time at which this voter led a majority. A deposed leader has no other record of that.
+    in_office: Mutex<Option<Instant>>,
     /// The end of the last pause in which this leader lets the others elect a successor.
     handover: Mutex<Option<Instant>>,
     /// Locked from a candidate's request until `led` shows the result.
@@ -115,6 +117,7 @@ impl Voter {
             disk,
             receipts,
             led,
+            in_office: Mutex::default(),
             handover: Mutex::default(),
             ballot,
             proposals,
@@ -205,7 +208,9 @@ impl Voter {
 
     /// Returns `true` if this voter has neither led nor followed for longer than an election takes.
     pub(crate) fn lacks_leader(&self) -> bool {
-        !self.has_quorum_ack(10 * LOYALTY, 10) && !self.was_led(10 * LOYALTY, 10)
+        let election = Duration::from_millis(10 * LOYALTY) + 10 * self.farthest();
+        let has_led = lock(&self.in_office).is_some_and(|at| at.elapsed() <= election);
+        !has_led && !self.has_quorum_ack(10 * LOYALTY, 10) && !self.was_led(10 * LOYALTY, 10)
     }
 
     /// Returns `true` if a majority has answered this leader within so many milliseconds plus round trips.

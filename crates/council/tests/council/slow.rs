@@ -61,6 +61,30 @@ fn a_slow_disk_is_reported_until_it_recovers_whether_or_not_the_council_writes()
     }
 }
 
+#[test]
+fn a_deposed_leader_lacks_a_leader_only_after_the_time_for_an_election() {
+    for_seeds_exactly(0..3, |world| async move {
+        let hosts = founded(&world).await;
+        world.sleep(10 * SECOND).await;
+        let leads = |host: &&Member| host.is(|it| it.1.local().leads);
+        let old = hosts.iter().find(leads).unwrap();
+        let successor = || hosts.iter().filter(leads).find(|it| it.name() != old.name());
+        let lacks_leader = || old.is(|it| it.1.local().lacks_leader);
+        world.partition([old]).await;
+        world.until("the others elect a successor", || successor().is_some()).await;
+        // The third voter tells the old leader of the new term, before any leader does.
+        let new = successor().unwrap();
+        world.heal().await;
+        world.partition([new]).await;
+        for _ in 0..500 {
+            assert!(!lacks_leader());
+            world.sleep(SECOND / 100).await;
+        }
+        world.partition([old]).await;
+        world.until("it notices a real loss", lacks_leader).await;
+    });
+}
+
 /// Gives the council 1 MB of locks in entries of this many, and the fourth member a link that needs 30 s for that.
 async fn behind_slow_link(world: &World, per_entry: usize) -> Vec<Member> {
     let hosts = founded(world).await;
