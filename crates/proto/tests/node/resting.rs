@@ -168,22 +168,44 @@ fn an_accusation_that_a_stream_delivers_after_an_outage_hides_no_death() {
     }
 }
 
-/// A health check that needs the network fails during each outage, and passes again after it.
+/// Causes two outages of 20 s, and requires a rest after the second one only. A health check fails
+/// `failed` seconds into each, and passes `passed` seconds after it. The node can send packets during
+/// the outages if `can_send` is set.
+fn flap_with_a_health_check(can_send: bool, failed: u32, passed: u32) {
+    let mut world = World::joined(8, &Config::lan());
+    for is_second in [false, true] {
+        world.set_rule(move |from, to, carrier| {
+            to != SICK && (from != SICK || (can_send && carrier == Carrier::Packet))
+        });
+        world.run(failed * SECOND);
+        world.command(SICK, Command::SetMeta { request: RequestId(8), meta: b"critical" });
+        world.run((20 - failed) * SECOND);
+        world.nodes[SICK] = Node::restore(&world.nodes[SICK].checkpoint()).unwrap();
+        world.heal();
+        world.run(passed * SECOND);
+        world.command(SICK, Command::SetMeta { request: RequestId(9), meta: b"passing" });
+        world.run(40 * SECOND);
+        let outcome = (rests(&world), world.all_see_all());
+        assert_eq!(outcome, (is_second.into(), !is_second), "after {failed} s and {passed} s");
+    }
+}
+
 #[test]
 fn new_metadata_during_an_outage_neither_hides_a_death_nor_doubles_it() {
-    for (failed, passed) in (0..12).flat_map(|failed| [0, 2, 12].map(|passed| (failed, passed))) {
-        let mut world = World::joined(8, &Config::lan());
-        for is_second in [false, true] {
-            world.set_rule(|from, to, _| from != SICK && to != SICK);
-            world.run(failed * SECOND);
-            world.command(SICK, Command::SetMeta { request: RequestId(8), meta: b"critical" });
-            world.run((15 - failed) * SECOND);
-            world.heal();
-            world.run(passed * SECOND);
-            world.command(SICK, Command::SetMeta { request: RequestId(9), meta: b"passing" });
-            world.run(40 * SECOND);
-            let outcome = (rests(&world), world.all_see_all());
-            assert_eq!(outcome, (is_second.into(), !is_second), "after {failed} s and {passed} s");
+    for failed in 0..20 {
+        for passed in [0, 2, 12] {
+            flap_with_a_health_check(false, failed, passed);
+        }
+    }
+}
+
+/// Its announcement arrives and revives the node, so members need another suspicion to declare it
+/// dead again.
+#[test]
+fn new_metadata_of_a_deaf_node_hides_no_death_that_follows_it() {
+    for failed in 0..14 {
+        for passed in [0, 2, 12] {
+            flap_with_a_health_check(true, failed, passed);
         }
     }
 }
