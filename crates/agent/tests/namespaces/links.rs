@@ -57,7 +57,7 @@ fn check(transport: &str) {
         let script = format!(
             "at a council init a; at a council add b; at a council add c
              at d lock held -- sh -c 'echo held >held; until [ -e done ]; do sleep 0.1; done' & holder=$!
-             until_it 'cat held' held; until_it 'grep -c 127.0.1.1 backends' '^[1-9]'
+             until_it 'cat held' ^held; until_it 'grep -c 127.0.1.1 backends' '^[1-9]'
              lose '{cut}'
              until_it 'at d query who; echo exit $?' '^exit 0'; until_it 'at a query who; echo exit $?' '^exit 0'
              for name in a d; do
@@ -151,7 +151,7 @@ fn the_status_alone_makes_a_blocked_leader_hand_over() {
 fn a_query_whose_link_breaks_says_that_its_handler_may_have_run() {
     let script = format!(
         "at d query slow --node a --timeout 60s >response 2>&1 & query=$!
-         until_it 'cat runs' run; lose '{A_TO_D} drop;'
+         until_it 'cat runs' ^run; lose '{A_TO_D} drop;'
          wait $query && exit 1
          grep 'connection broke.*may have run' response; [ $(wc -l <runs) = 1 ]"
     );
