@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mingle::messaging::{CallError, CodecRequest, NotSent, OnlyPostcard};
+use mingle::messaging::{CodecRequest, OnlyPostcard};
 use mingle::placement::{Candidate, Placement};
 use mingle::{Cluster, State};
 use mingle_services::{MAX_RESTART, Services};
@@ -50,7 +50,8 @@ const KEEPERS: usize = 5;
 /// The most bytes in the parcels that one agent keeps.
 const MAX_KEPT: usize = 16 << 20;
 const WITHIN: Duration = Duration::from_secs(2);
-/// The time after which a successor no longer repeats its question to members that have not responded.
+/// The time for which a successor repeats its question. It can't know whether it has met all members:
+/// the first one may be a newcomer too.
 const PATIENCE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -101,6 +102,8 @@ pub async fn collect(cluster: Cluster, offers: Arc<Offers>) {
         }
     }
     drop(events);
+    // The members of a join appear one by one, and the first may have an older parcel.
+    cluster.first_contact().await;
     let text = find(&cluster).await;
     let parcel = text.and_then(|text| {
         let unreadable = |error: &_| warn!(target: TARGET, %error, "the registrations from before the restart are unreadable; repeat them");
@@ -116,15 +119,11 @@ pub(in crate::agent) fn has_company(cluster: &Cluster) -> bool {
 /// Returns the newest parcel. A member may still have one from an earlier restart.
 async fn find(cluster: &Cluster) -> Option<String> {
     let ask = async |name: &String| cluster.request(&**name, &Collect).within(WITHIN).await;
-    let may_pass = |error: &CallError| {
-        !matches!(error, CallError::NotSent { why: NotSent::NoSubscriber { .. }, .. })
-    };
     let end = Instant::now() + PATIENCE;
     loop {
         let responses = join_all(keepers(cluster, 2 * KEEPERS).iter().map(ask)).await;
-        let is_complete = !responses.iter().any(|it| it.as_ref().is_err_and(may_pass));
         let newest = responses.into_iter().flatten().flatten().min();
-        if newest.is_some() || is_complete || Instant::now() >= end {
+        if newest.is_some() || Instant::now() >= end {
             return newest.map(|(_, parcel)| parcel);
         }
         sleep(PAUSE).await;
@@ -169,5 +168,52 @@ pub fn keep(cluster: &Cluster, services: Services) -> impl Future<Output = ()> +
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mingle::StartError;
+    use mingle_test::{Host, Machine, for_seeds};
+
+    use super::*;
+
+    type Node = (Cluster, Services);
+
+    async fn start(machine: Machine) -> Result<Node, StartError> {
+        let cluster = machine.adapt(Cluster::builder(machine.name())).start().await?;
+        let services = Services::open(&cluster);
+        tokio::spawn(keep(&cluster, services.clone()));
+        Ok((cluster, services))
+    }
+
+    async fn join(from: &Host<Node>, to: &Host<Node>) {
+        let to = to.address();
+        assert!(from.run(async move |it| it.0.join([to]).await).await.succeeded());
+    }
+
+    #[test]
+    fn a_successor_finds_its_parcel_if_it_first_meets_only_a_newcomer() {
+        for_seeds(0..5, |world| async move {
+            let (hosts, grace) = (world.hosts(3, start), Duration::from_secs(120));
+            let [keeper, agent, newcomer] = &hosts[..] else { unreachable!() };
+            join(agent, keeper).await;
+            let stop = agent.run(async move |it| {
+                it.1.announce_restart(grace).unwrap();
+                it.1.announced().await.unwrap();
+                let deposit = Deposit("parcel".to_owned(), grace);
+                assert_eq!(it.0.request("host-0", &deposit).await, Ok(true));
+                it.0.leave().await.unwrap();
+            });
+            stop.await;
+            agent.restart().await;
+            agent.run(async |it| it.1.announce_restart(Duration::ZERO).unwrap()).await;
+            join(agent, newcomer).await;
+            let (found, ()) = tokio::join!(agent.run(async |it| find(&it.0).await), async {
+                world.sleep(Duration::from_secs(1)).await;
+                join(newcomer, keeper).await;
+            });
+            assert_eq!(found.as_deref(), Some("parcel"));
+        });
     }
 }
