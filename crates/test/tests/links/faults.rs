@@ -220,6 +220,37 @@ fn a_caller_that_lacks_cpu_time_finds_a_relay() {
 }
 
 #[test]
+fn a_relay_that_lacks_cpu_time_is_found_and_kept() {
+    for_seeds(0..4, |world| async move {
+        let hosts = start(&world, 3, |it| it).await;
+        let (from, to, relay) = (&hosts[0], &hosts[1], hosts[2].clone());
+        world.sleep(20 * SECOND).await;
+        let _outage = world.outage([from], [to], Cut::Connections);
+        // Each step of a relayed handshake waits for the next turn, so a trial takes about 2 s.
+        spawn_local(async move {
+            loop {
+                relay.pause().await;
+                sleep(SECOND * 4 / 10).await;
+                relay.resume().await;
+                sleep(SECOND / 2000).await;
+            }
+        });
+        let (caller, callee) = (from.clone(), to.clone());
+        spawn_local(async move {
+            loop {
+                let _ = request(&caller, &callee).await;
+                sleep(SECOND).await;
+            }
+        });
+        world.sleep(20 * SECOND).await;
+        for _ in 0..60 {
+            assert_eq!(way(from, to), Some(Connections::Relayed("host-2".into())));
+            request(from, to).await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn an_addition_that_waited_for_the_repair_spares_the_new_voter() {
     for_seeds(0..3, |world| async move {
         let hosts = cluster(&world, |it| it).await;

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc};
-use tracing::info;
+use tokio::time::Instant;
+use tracing::{debug, info};
 
 use self::hold::{Hold, is_suspect};
 use self::trials::Search;
@@ -133,7 +134,9 @@ impl Link<'_> {
         let Messaging { shared, sessions, .. } = &**self.messaging;
         let hold = Hold::new();
         let streams = async {
+            let began = Instant::now();
             let connections = search.run(shared, member, routes.connections(name), &hold).await;
+            debug!(target: TARGET, member = name, result = ?connections, took = ?began.elapsed(), "tested the connections");
             routes.change(name, |route| {
                 (route.connections, route.tests) = (connections.clone(), route.tests + 1);
             });

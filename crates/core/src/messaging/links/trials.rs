@@ -24,6 +24,8 @@ use crate::sync::Flag;
 
 /// The time limit of a trial on a LAN.
 const LIMIT: Duration = Duration::from_secs(1);
+/// The most time that a relay gets because it was slow before.
+const SLOW_LIMIT: Duration = Duration::from_secs(8);
 /// The bytes of a trial. They fill a segment, so that a small MTU makes it fail.
 const LENGTH: usize = 1500;
 /// The number of relays in the first search. It doubles while searches fail.
@@ -39,11 +41,22 @@ pub(super) struct Search {
     /// The numbers of direct trials in a row that have passed, and of searches in a row that have failed.
     passed: u32,
     failed: u32,
+    /// The time that the last relay has needed to pass.
+    took: Duration,
 }
 
 impl Search {
     pub(super) const fn is_recovering(&self) -> bool {
         self.passed > 0
+    }
+
+    /// Returns the time limit of a relayed trial. Probes do not show how long handshakes take on
+    /// overloaded machines, so it also grows while searches fail, and after a slow pass.
+    fn limit(&self, member: &Member) -> Duration {
+        // Two searches confirm a fault, and callers wait for that.
+        let doublings = self.failed.saturating_sub(1).min(2);
+        let usual = LIMIT * (1 << doublings) + member.round_trips.allowance();
+        usual.max(SLOW_LIMIT.min(4 * self.took))
     }
 
     /// Returns the way for new connections. The present one is kept while it works.
@@ -60,10 +73,11 @@ impl Search {
             let prompt = 2 * PATIENCE + trips.measured_allowance() / 2;
             let (direct, relayed) = tokio::join!(
                 timeout(prompt, trial(shared, member, None)),
-                timeout(LIMIT + trips.allowance(), trial(shared, member, Some(relay))),
+                timeout(self.limit(member), trial(shared, member, Some(relay))),
             );
             is_full = relayed == Ok(Err(relay::FULL));
-            match (direct == Ok(Ok(())), relayed == Ok(Ok(()))) {
+            let relayed = relayed.ok().and_then(Result::ok).inspect(|took| self.took = *took);
+            match (direct.is_ok_and(|it| it.is_ok()), relayed.is_some()) {
                 (true, true) if passed + 1 < RECOVERY => {
                     self.passed = passed + 1;
                     return present;
@@ -73,7 +87,9 @@ impl Search {
                 (false, false) => {}
             }
         }
-        let found = race(shared, member, self.relays(shared, member, present.relay()), hold).await;
+        let relays = self.relays(shared, member, present.relay());
+        let (found, took) = race(shared, member, relays, self, hold).await;
+        self.took = took;
         self.failed = if found == Connections::Blocked { self.failed.saturating_add(1) } else { 0 };
         if is_full && found == Connections::Blocked { present } else { found }
     }
@@ -103,13 +119,15 @@ impl Search {
 }
 
 /// Tries the direct link and the relays. The direct link starts earlier and may finish later, because
-/// a member that is only slow responds on all ways at about the same time.
+/// a member that is only slow responds on all ways at about the same time. Also returns the time
+/// that a chosen relay has needed.
 async fn race(
     shared: &Arc<Shared>,
     member: &Arc<Member>,
     relays: Vec<Arc<str>>,
+    search: &Search,
     hold: &Hold,
-) -> Connections {
+) -> (Connections, Duration) {
     let (failed, trips) = (Flag::new(), &member.round_trips);
     let direct = async {
         let connected = connect(shared, member, None, &|| hold.begin()).await;
@@ -122,18 +140,20 @@ async fn race(
     let others = async {
         let _ = timeout(PATIENCE + trips.measured_handshakes(), failed.wait()).await;
         hold.wait(shared, member).await;
-        let (began, limit) = (Instant::now(), LIMIT + trips.allowance());
-        let relay = timeout(limit, first_to_pass(shared, member, relays)).await.ok().flatten();
+        let began = Instant::now();
+        let relay = timeout(search.limit(member), first_to_pass(shared, member, relays)).await;
+        let relay = relay.ok().flatten();
+        let took = began.elapsed();
         let rest = match relay {
-            Some(_) => began.elapsed().max(PATIENCE) + trips.measured_allowance() / 2,
-            None => limit.saturating_sub(began.elapsed()),
+            Some(_) => took.max(PATIENCE) + trips.measured_allowance() / 2,
+            None => (LIMIT + trips.allowance()).saturating_sub(took),
         };
         let _ = timeout(rest, failed.wait()).await;
-        relay.map_or(Connections::Blocked, Connections::Relayed)
+        relay.map_or((Connections::Blocked, Duration::ZERO), |it| (Connections::Relayed(it), took))
     };
     tokio::select! {
         biased;
-        () = direct => Connections::Direct,
+        () = direct => (Connections::Direct, Duration::ZERO),
         found = others => found,
     }
 }
@@ -160,13 +180,14 @@ async fn first_to_pass(
     }
 }
 
-/// Succeeds if a new stream carries a long record to the member and back.
+/// Succeeds if a new stream carries a long record to the member and back. Returns the time that this took.
 async fn trial(
     shared: &Arc<Shared>,
     member: &Member,
     relay: Option<&Arc<str>>,
-) -> Result<(), ErrorKind> {
-    exchange(connect(shared, member, relay, &|| ()).await?).await
+) -> Result<Duration, ErrorKind> {
+    let began = Instant::now();
+    exchange(connect(shared, member, relay, &|| ()).await?).await.map(|()| began.elapsed())
 }
 
 /// Returns `None` if the link works, but the member has too many streams.
