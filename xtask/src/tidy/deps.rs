@@ -75,8 +75,11 @@ const ALLOWED: [(&str, &[&str]); 25] = [
     (BASE, &["mingle", "mingle-store", "mingle-council", "mingle-services"]),
     // The commands are a client of the HTTP interface, so they must not use the core.
     (CLI, &["mingle", "mingle-wire", "mingle-store", "mingle-council", "mingle-services", BASE]),
-    // A test prints the core's answer as a command does.
-    (CORE, &["mingle", "mingle-store", "mingle-council", "mingle-services", BASE, CLI]),
+    // A test prints the core's answer as a command does, and another one simulates a restart.
+    (
+        CORE,
+        &["mingle", "mingle-store", "mingle-council", "mingle-services", "mingle-test", BASE, CLI],
+    ),
     (DAEMON, &["mingle", "mingle-store", "mingle-council", "mingle-services", BASE, CORE]),
     (
         "mingle-sim",
