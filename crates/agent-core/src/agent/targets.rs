@@ -24,7 +24,9 @@ pub async fn announce(cluster: &Cluster, address: SocketAddr) -> Result<(), Fail
 }
 
 /// Lists the agents that serve metrics. Dead ones stay, so that Prometheus reports them as down.
-pub fn agents(cluster: &Cluster) -> Vec<TargetGroup> {
+pub async fn agents(cluster: &Cluster) -> Vec<TargetGroup> {
+    // The members of a join appear one by one, and Prometheus would drop the missing ones.
+    cluster.first_contact().await;
     let members = cluster.members().into_iter().filter(|member| member.state != State::Left);
     members.filter_map(|member| group(&member)).collect()
 }

@@ -47,7 +47,7 @@ async fn agents(State(agent): AgentState, query: Pairs) -> Result<Response, Erro
     }
     // Prometheus keeps its last list after an error, but would drop all targets for a short one.
     agent.catalogue.check_met()?;
-    Ok(json(&targets::agents(&agent.cluster)))
+    Ok(json(&targets::agents(&agent.cluster).await))
 }
 
 fn elsewhere() -> Error {

@@ -230,7 +230,7 @@ pub(super) async fn targets(
             return Err(Error::invalid("the list of agents has no filters; give only ?agents"));
         }
         agent.catalogue.check_met()?;
-        return Ok(json(&crate::agent::targets::agents(&agent.cluster)));
+        return Ok(json(&crate::agent::targets::agents(&agent.cluster).await));
     }
     let is_healthy = parameters::flag("healthy", healthy.as_deref())?;
     let filter = Filter { is_healthy, tag, has_hosts: true };
