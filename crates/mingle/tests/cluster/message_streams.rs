@@ -56,16 +56,31 @@ async fn take(messages: &mut Messages, count: u32) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn concurrent_messages_share_one_stream_and_arrive_once() {
+async fn concurrent_messages_arrive_once() {
+    let nodes = pair(None).await;
+    send_concurrently(&nodes[0], &nodes[1]).await;
+    stop_all(&nodes).await;
+}
+
+/// With the real clock, a slow machine would add streams that test the link.
+#[tokio::test(start_paused = true)]
+async fn concurrent_messages_share_one_stream() {
+    let network = MemoryNetwork::new();
+    let nodes = cluster(&network, 2).await;
+    let accepted = count(&nodes[1], "streams_accepted").await;
+    send_concurrently(&nodes[0], &nodes[1]).await;
+    assert_eq!(count(&nodes[1], "streams_accepted").await - accepted, 1);
+    stop_all(&nodes).await;
+}
+
+async fn send_concurrently(a: &Cluster, b: &Cluster) {
     const MANY: u32 = 5_000;
-    let [a, b] = pair(None).await;
-    let accepted = count(&b, "streams_accepted").await;
     let mut messages = b.messages();
     let taking = tokio::spawn(async move { take(&mut messages, MANY).await });
     let mut sending = JoinSet::new();
     for number in 0..MANY {
-        let a = a.clone();
-        sending.spawn(async move { a.send_reliable("b", number.to_be_bytes()).await });
+        let (a, to) = (a.clone(), b.name().to_owned());
+        sending.spawn(async move { a.send_reliable(&*to, number.to_be_bytes()).await });
     }
     for sent in sending.join_all().await {
         assert_eq!(sent, Ok(()));
@@ -73,12 +88,9 @@ async fn concurrent_messages_share_one_stream_and_arrive_once() {
     let mut taken = taking.await.unwrap();
     taken.sort_unstable();
     assert_eq!(taken, (0..MANY).collect::<Vec<_>>());
-    assert_eq!(count(&a, "kept_stream_messages_sent").await, u64::from(MANY));
-    assert_eq!(count(&b, "kept_stream_messages_received").await, u64::from(MANY));
-    let others = count(&b, "push_pulls_received").await + count(&b, "stream_pings_received").await;
-    assert!(count(&b, "streams_accepted").await - accepted <= 1 + others);
-    assert_eq!(count(&b, "user_messages_received").await, 0, "a message had its own stream");
-    stop_all(&[a, b]).await;
+    assert_eq!(count(a, "kept_stream_messages_sent").await, u64::from(MANY));
+    assert_eq!(count(b, "kept_stream_messages_received").await, u64::from(MANY));
+    assert_eq!(count(b, "user_messages_received").await, 0, "a message had its own stream");
 }
 
 #[tokio::test]
