@@ -58,6 +58,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 impl Agent {
     /// Asks all members to keep this agent's instances for a while, and deposits its registrations.
     pub async fn announce_restart(&self, grace: Duration) {
+        // Clients may have registered services during the search for a parcel, so let it end.
+        let end = Instant::now() + PATIENCE + WITHIN;
+        while self.offers.awaits_handover() && has_company(&self.cluster) && Instant::now() < end {
+            sleep(PAUSE).await;
+        }
         // The deposit and the deadline of the predecessor still count.
         if self.offers.awaits_handover() {
             return;

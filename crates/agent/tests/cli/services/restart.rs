@@ -63,6 +63,16 @@ fn registrations_and_statuses_survive_the_replacement_of_an_agent() {
 }
 
 #[test]
+fn an_agent_that_stops_before_it_is_ready_hands_its_registrations_over() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip(), "--keep-services", "10m"]);
+    b.wait_for_state("a", "alive");
+    b.ask(&["services", "add", "web:80,check=none"]);
+    stop(&a, b);
+    assert_eq!(statuses(&start(&a, "10m"), "web"), "b/web=passing");
+}
+
+#[test]
 fn instances_end_with_the_deadline_with_a_leave_and_without_the_setting() {
     let a = Agent::start("a", &[]);
     for (grace, leave) in
