@@ -467,26 +467,11 @@ pub(super) fn configs(
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::time::sleep;
 
     use super::*;
-
-    fn identity(folder: &std::path::Path) -> Identity {
-        let write = |name, text: String| {
-            std::fs::write(folder.join(name), text).unwrap();
-            folder.join(name)
-        };
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let [key, own] = [(); 2].map(|()| KeyPair::generate().unwrap());
-        let authority = write("ca.pem", params.self_signed(&key).unwrap().pem());
-        let member = CertificateParams::new(["node".to_owned()]).unwrap();
-        let member = member.signed_by(&own, &Issuer::new(params, key)).unwrap();
-        let key = write("key.pem", own.serialize_pem());
-        Identity::read(write("cert.pem", member.pem()), key, authority).unwrap()
-    }
+    use crate::transport::tls::tests::identity;
 
     #[tokio::test]
     async fn only_connections_to_neighbours_and_those_with_streams_stay() {

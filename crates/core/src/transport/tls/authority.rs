@@ -17,7 +17,7 @@ use tokio_rustls::rustls::{ClientConfig, ConfigBuilder, Error, RootCertStore, Si
 use super::renewal::{PAUSE, Renewal};
 use super::revocations::Revocations;
 use super::verifier::{AnyName, Unrevoked};
-use super::{Chain, IdentityError, causes, chain, fast_provider, pem};
+use super::{Chain, IdentityError, causes, chain, client_provider, fast_provider, pem};
 use crate::host::runtime::timeout;
 use crate::transport::refusal::Explained;
 
@@ -174,7 +174,7 @@ impl Roots {
     /// Returns the settings of a client that checks the names of servers.
     pub(super) fn client(&self, shown: Option<&Chain>) -> Result<ClientConfig, Error> {
         let builder: ConfigBuilder<_, WantsClientCert> =
-            ClientConfig::builder_with_provider(Arc::new(fast_provider()))
+            ClientConfig::builder_with_provider(Arc::new(client_provider()))
                 .with_safe_default_protocol_versions()?
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::clone(&self.servers));

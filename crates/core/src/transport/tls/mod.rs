@@ -69,12 +69,19 @@ pub fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// Returns the algorithms for members, with P-384 last. A key exchange with it takes milliseconds, and
-/// a node does hundreds when it joins a large cluster. But a proxy with TLS 1.2 refuses a client that
-/// does not list the curve of the proxy's certificate.
+/// Returns the algorithms that members accept. A key exchange with P-384 takes milliseconds, and a node
+/// does hundreds when it joins a large cluster. rustls prefers that curve if both sides list it, whatever
+/// their order, and spends a round trip on asking for it.
 fn fast_provider() -> CryptoProvider {
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
-    CryptoProvider { kx_groups, ..provider() }
+    CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1], ..provider() }
+}
+
+/// Returns the algorithms that clients offer. A proxy with TLS 1.2 refuses a client that does not list
+/// the curve of the proxy's certificate.
+fn client_provider() -> CryptoProvider {
+    let mut provider = fast_provider();
+    provider.kx_groups.push(kx_group::SECP384R1);
+    provider
 }
 
 impl<D: Dialer> Tls<D> {
@@ -145,5 +152,47 @@ impl<D: Dialer<Stream: Sync>> Dialer for Tls<D> {
 
     fn refuses_only_if_closed(&self) -> bool {
         self.dialer.refuses_only_if_closed()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+    use tokio_rustls::rustls::{HandshakeKind, NamedGroup};
+    use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+    use super::*;
+
+    pub(in crate::transport) fn identity(folder: &std::path::Path) -> Identity {
+        let write = |name, text: String| {
+            std::fs::write(folder.join(name), text).unwrap();
+            folder.join(name)
+        };
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let [key, own] = [(); 2].map(|()| KeyPair::generate().unwrap());
+        let authority = write("ca.pem", params.self_signed(&key).unwrap().pem());
+        let member = CertificateParams::new(["node".to_owned()]).unwrap();
+        let member = member.signed_by(&own, &Issuer::new(params, key)).unwrap();
+        let key = write("key.pem", own.serialize_pem());
+        Identity::read(write("cert.pem", member.pem()), key, authority).unwrap()
+    }
+
+    #[tokio::test]
+    async fn members_agree_on_x25519_with_their_first_messages() {
+        let folder = tempfile::tempdir().unwrap();
+        let configs = identity(folder.path()).current().unwrap();
+        let (ours, theirs) = tokio::io::duplex(1 << 16);
+        let client = TlsConnector::from(Arc::clone(&configs.client));
+        let server = TlsAcceptor::from(Arc::clone(&configs.server));
+        let name = ServerName::try_from("node").unwrap();
+        let (stream, _) =
+            tokio::try_join!(client.connect(name, ours), server.accept(theirs)).unwrap();
+        let (_, connection) = stream.get_ref();
+        let group = connection.negotiated_key_exchange_group().unwrap().name();
+        assert_eq!(
+            (connection.handshake_kind(), group),
+            (Some(HandshakeKind::Full), NamedGroup::X25519)
+        );
     }
 }
