@@ -92,6 +92,21 @@ fn a_lock_outlasts_a_link_that_flaps_or_loses_most_traffic() {
 }
 
 #[test]
+fn a_lock_outlasts_the_cut_of_a_link_between_regions() {
+    for_seeds(0..12, |world| async move {
+        let delay = SECOND / 1000 * [20, 40, 60][usize::try_from(world.seed() % 3).unwrap()];
+        world.set_delay(delay..=delay * 5 / 4);
+        let hosts = cluster(&world, |it| it).await;
+        let (boss, client) = (&hosts[0], &hosts[4]);
+        let held = lock(client).await.unwrap();
+        world.sleep(SECOND / 1000 * u32::try_from(world.random(10_000..12_000)).unwrap()).await;
+        let _outage = world.outage([boss, client], [boss, client], Cut::Partition);
+        world.sleep(30 * SECOND).await;
+        assert!(is_held(client, held).await);
+    });
+}
+
+#[test]
 fn a_member_without_udp_has_its_writes_confirmed_and_leaves() {
     for_seeds(0..3, |world| async move {
         let hosts = cluster(&world, |it| it).await;

@@ -3,6 +3,7 @@
 use std::future::{pending, poll_fn};
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use mingle_wire::State;
@@ -129,9 +130,11 @@ async fn race(
     hold: &Hold,
 ) -> (Connections, Duration) {
     let (failed, trips) = (Flag::new(), &member.round_trips);
+    let has_responded = AtomicBool::new(false);
     let direct = async {
         let connected = connect(shared, member, None, &|| hold.begin()).await;
         hold.release();
+        has_responded.store(connected.is_ok(), Relaxed);
         if async { exchange(connected?).await }.await.is_err() {
             failed.settle(true);
             pending::<()>().await;
@@ -145,10 +148,15 @@ async fn race(
         let relay = relay.ok().flatten();
         let took = began.elapsed();
         let rest = match relay {
-            Some(_) => took.max(PATIENCE) + trips.measured_allowance() / 2,
+            Some(_) => took.max(PATIENCE),
             None => (LIMIT + trips.allowance()).saturating_sub(took),
         };
         let _ = timeout(rest, failed.wait()).await;
+        // The long record may wait for retransmissions. A link that is silent gets no time for those,
+        // because a lease would not outlast it.
+        if relay.is_some() && has_responded.load(Relaxed) {
+            let _ = timeout(trips.measured_allowance() / 2, failed.wait()).await;
+        }
         relay.map_or((Connections::Blocked, Duration::ZERO), |it| (Connections::Relayed(it), took))
     };
     tokio::select! {
