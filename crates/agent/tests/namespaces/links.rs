@@ -1,6 +1,6 @@
 //! Real agents route around a broken link, on each transport.
 
-use super::{UNTIL, in_own_network};
+use super::{UNTIL, in_own_network, turn_for_leases};
 
 /// The agents `a` to `d` have the addresses 127.0.1.1 to 127.0.1.4, and `a` and `b` offer a service.
 const CLUSTER: &str = r#"
@@ -36,6 +36,7 @@ fn run(transport: &str, flags: &str, script: &str) {
 }
 
 fn check(transport: &str) {
+    let _turn = turn_for_leases();
     // Only the handshake of a QUIC connection has the highest bit set.
     let new = if transport == "quic" { "udp dport 7946 @th,64,1 1" } else { "tcp flags == syn" };
     let cuts = [

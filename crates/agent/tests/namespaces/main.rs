@@ -15,6 +15,15 @@ mod srv;
 mod systemd;
 mod time_zones;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Waits until no other test holds leases during a fault. Leases expire in real time, and a second
+/// cluster of unoptimised agents can take the CPU time that their renewals need.
+fn turn_for_leases() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Runs a shell script in a new network namespace, which has only the loopback interface. The
 /// program is in the path. Returns the output.
 fn in_own_network(script: &str) -> String {

@@ -4,7 +4,7 @@
 
 use serde::Deserialize;
 
-use super::in_own_network;
+use super::{in_own_network, turn_for_leases};
 
 const WRITES: u32 = 4;
 const WRITE_BYTES: u32 = 1_000_000;
@@ -40,6 +40,7 @@ fn run(transport: &str, store_bytes: u32, bits_per_second: u32) -> Outcome {
 }
 
 fn check(transport: &str) {
+    let _turn = turn_for_leases();
     let is_long = std::env::var("MINGLE_TESTS").is_ok_and(|tests| tests == "long");
     let cases: &[_] = if is_long { &[(12, 2), (12, 4)] } else { &[(4, 2)] };
     for (megabytes, megabits) in cases {
